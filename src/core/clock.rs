@@ -6,9 +6,10 @@
 //! (1994).
 //!
 //! A replica records the writes that it has applied in a [`vector_clock`], and has one such clock
-//! for each [`range_state`] (a part of the key space). A write for which the replica has stopped
-//! waiting ([`watermark`]) is reported to the client ([`losses`]). [`wall_time`] guards timestamps
-//! and expiry against wrong clocks.
+//! for each [`range_state`] (a part of the key space). A [`watermark`] says for which writes the
+//! replica has stopped waiting. If a client depends on such a write and the replica lacks it,
+//! [`losses`] reports it to the client. [`wall_time`] protects timestamps and key expiry from wrong
+//! wall clocks.
 
 pub mod losses;
 pub mod range_state;

@@ -1,13 +1,15 @@
-//! Everything that this release does only for nodes of protocols 7 to 12.
+//! Backward compatibility with peers that speak the older protocol versions 7 to 12.
 //!
-//! Protocol 7 has no patches, batches or snapshots, and forwards every request as a call. Such a
-//! node lists a shard with a [`ListRequest`], and answers one with a [`ListPage`]. Those two shapes
-//! keep their places in `wire`.
+//! Protocol 7 has no patches, batches or snapshot reads, and forwards every request over HTTP. A
+//! node of that version asks for a shard's keys with a [`ListRequest`], and answers such a request
+//! with a [`ListPage`]. Those two types are defined in `wire`, with the other messages.
 //!
-//! Protocol 8 has no [`WriteOptions`], and reports the remaining time only with a value. The wire
-//! uses the oldest shape that can hold a message, so leaving those out makes a message fit.
+//! Protocol 8 has no [`WriteOptions`], and reports a key's remaining time to live only together
+//! with a value. The encoder always picks the oldest format that can represent a message. Clearing
+//! the options and the time to live therefore makes a message readable for a node of protocol 8.
 //!
-//! To drop a protocol, raise [`PROTOCOL`], and delete its part of this module and the calls to it.
+//! To drop support for a protocol version, raise [`PROTOCOL`]. Then delete that version's code in
+//! this module, and the calls to that code.
 
 use std::borrow::Cow;
 
@@ -235,9 +237,10 @@ pub fn substitute(
     })
 }
 
-/// Converts a list page into its shard's response for `read`. The page comes from an owner that is
-/// too old for snapshot reads. The read then cannot produce a consistent snapshot. The page does
-/// not say which writes the page reflects, so the result's `coverage` is empty.
+/// Converts a page of listed keys into one shard's response for the snapshot read `read`. The page
+/// comes from an owner that is too old for snapshot reads. The read then cannot produce a
+/// consistent snapshot. The page does not say which writes the page reflects, so the result's
+/// `coverage` is empty.
 pub fn part_of(page: ListPage, read: &mut SnapshotRead) -> Part {
     read.forgo_later_rounds();
     let mut values = page.values.into_iter();

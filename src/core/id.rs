@@ -8,9 +8,9 @@
 //! identifier has exactly one text form, and the parser rejects all other spellings.
 //!
 //! A write ID is called a *dot* in the literature; ours has a hybrid logical timestamp in place of
-//! a counter. Start at [`writer`], then [`timestamp`]. `address` and `host` have node addresses,
-//! `key` and `text` have keys, `zone` names failure domains, and `scope` says which nodes share a
-//! home for Redis commands.
+//! a counter. Start at [`writer`], then read [`timestamp`]. The modules `address` and `host` define
+//! node addresses, `key` and `text` define keys, and `zone` names failure domains. `scope` says
+//! which nodes send their Redis commands to the same node.
 
 mod address;
 mod host;

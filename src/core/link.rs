@@ -1,28 +1,28 @@
 //! The *link* to one peer: a persistent connection that carries heartbeats and new writes, and
 //! whose silence is the first sign that the peer has failed (protocol §5, ADR 9 and ADR 18).
 //!
-//! [`Link`] is a heartbeat failure detector whose timeout follows the round trip. A link is
+//! [`Link`] is a heartbeat failure detector whose timeout adapts to the round-trip time. A link is
 //! *broken* while it has no connection, or once no byte has arrived for [`Link::silence_ms`]: by
 //! default 500 ms plus about eight round trips. When the peer is heard again, the link is
 //! *settling* for a time that depends on the length of the outage. After that it is *steady* and
 //! carries writes again. This flap damping keeps a link that fails often from starting many
 //! repairs.
 //!
-//! A broken link alone does not take the peer down. The link's actor (`actors::peer_link`) passes
-//! [`Link::status`] to [`membership`](crate::core::membership), which keeps the peer up for as
-//! long as other nodes report that they hear it.
+//! A broken link alone does not mark the peer as down. The link's actor (`actors::peer_link`)
+//! passes [`Link::status`] to [`membership`](crate::core::membership), which keeps the peer up for
+//! as long as other nodes report that they hear it.
 //!
 //! Each end judges the link independently. The state is computed from the time of the last byte,
 //! and no timer changes it, so a paused process finds its links broken when it resumes.
 //!
 //! Start with [`Link::state`], and then read [`session`], the protocol on one connection.
 //!
-//! - [`outbox`], [`inbox`]: a session's queues of pushes (batches of new writes), sent and
-//!   received.
+//! - [`outbox`], [`inbox`]: a session's queues of outgoing and incoming pushes (batches of new
+//!   writes).
 //! - [`forwards`]: the client requests that a session has forwarded or received.
 //! - [`cadence`]: how often each peer gets a heartbeat.
-//! - [`round_trip`]: the estimate that the timeouts follow.
-//! - [`role`]: whether the peer is a member, whose pushes are accepted.
+//! - [`round_trip`]: the estimate of the round-trip time, from which timeouts are derived.
+//! - [`role`]: whether the peer is a member. Only a member's pushes are accepted.
 //! - [`patience`]: whether the slow response to a repair request is still usable after an outage.
 
 pub mod cadence;
@@ -39,8 +39,9 @@ use crate::core::id::writer::Generation;
 use crate::core::link::round_trip::RoundTrip;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 
-/// How long a link without a connection reports [`Contact::Pending`] or [`Contact::Left`]. After
-/// this time the link reports [`Contact::Absent`].
+/// How long a link without a connection reports that it is still connecting ([`Contact::Pending`])
+/// or that the peer has shut down ([`Contact::Left`]). After this time the link reports
+/// [`Contact::Absent`].
 const TRANSITION_MAX_MS: Millis = 3_000;
 
 /// Limits how long HTTP responses from the peer can keep a silent link alive. The responses count

@@ -5,14 +5,15 @@
 //! 1. Every pair of nodes exchanges heartbeats on a [`link`](crate::core::link). The link breaks
 //!    when its connection ends, or after 500 ms plus about eight round trips without a byte. This
 //!    node then does not *hear* the peer.
-//! 2. Each node reports to its peers which members it hears. A member stays up while this node or
-//!    any peer that it hears still hears the member, so one failed link removes no node.
-//! 3. Without such evidence the member is *suspected*, and 1 s later it is down and leaves the
-//!    view. A member that announces its shutdown is down at once. See `view/links.rs` and
-//!    `view/peer.rs`.
+//! 2. Each node reports to its peers which members it hears. A member stays up while this node
+//!    hears the member, or hears a peer that hears the member. One failed link therefore removes no
+//!    node.
+//! 3. When that evidence ends, the member is *suspected*. After 1 s more, it is down and leaves the
+//!    *view*, this node's list of live nodes. A member that announces its shutdown is down at once.
+//!    See `view/links.rs` and `view/peer.rs`.
 //!
 //! Unlike in SWIM (Das et al., 2002), heartbeats go between all pairs, and reports hold only
-//! first-hand knowledge. No rumour can therefore keep a dead node up.
+//! first-hand knowledge. Stale gossip therefore cannot keep a dead node marked as up.
 //!
 //! A member that is down is still a member, because it may hold the only copy of a write. The other
 //! nodes keep waiting for its writes until they *forget* it. There is no consensus protocol: any

@@ -11,7 +11,8 @@
 //! - `clocks` has the last observed write of each writer, grouped by shard range.
 //! - `base` is a timestamp that stands for old entries of `clocks`. A replica drops an entry once
 //!   all replicas have its write, and raises `base` instead.
-//! - `read` identifies the key and version last read or written, for `if-unchanged`.
+//! - `read` identifies the key and version last read or written. A conditional write
+//!   (`if-unchanged`) compares it with the key's current version.
 //!
 //! `null`, `"null"`, `{}` and `""` mean that nothing was observed. Malformed metadata is rejected
 //! as a whole, because skipping an entry would lose a dependency. Earlier versions of causet issued
@@ -21,8 +22,9 @@
 //! doubles ([`JsonInteger`]), `[]` for an empty object, and `null` for an empty or absent field.
 //!
 //! This is the *causal context* of COPS (Lloyd et al., 2011), but with one entry for each writer
-//! instead of each key. Start at [`Metadata`]. `binary` has its form between nodes, [`waiver`] the
-//! dependencies that a request may skip, and `group_role` a write's role in a Redis transaction.
+//! instead of each key. Start at [`Metadata`]. The module `binary` defines the encoding between
+//! nodes, [`waiver`] describes the dependencies that a request may skip, and `group_role` defines a
+//! write's role in a Redis transaction.
 
 pub(super) mod binary;
 mod group_role;
@@ -57,8 +59,8 @@ pub struct Metadata {
     /// if there is none.
     pub read_token: u64,
     /// The fixed time at which the request decides whether keys have expired, or `None` to use the
-    /// current time. A [`TimePin`](crate::core::replica::TimePin) keeps that time usable. This
-    /// field is not part of the JSON form.
+    /// current time. A [`TimePin`](crate::core::replica::TimePin) keeps the owners from removing
+    /// values that expire after the fixed time. This field is not part of the JSON form.
     pub as_of: Option<Timestamp>,
     /// The role of a write in its Redis transaction or script. The role is sent to other nodes only
     /// if `as_of` is set.

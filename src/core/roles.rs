@@ -1,9 +1,10 @@
 //! The *roles* of keys: whether a key is evictable, and where its Redis commands run.
 //!
-//! The prefix flags and `--redis-db` are two notations for these roles. The gate and the Redis port
-//! ask [`KeyRoles`], and so know neither notation. [`Assignments`] holds the prefixes that belong
-//! to one site, and [`KeyHome`] says which *home*, the node that runs a site's commands, serves a
-//! key.
+//! An operator sets these roles either by key prefix, with flags such as `--redis-global`, or by
+//! Redis database, with `--redis-db`. The gate and the Redis port only query [`KeyRoles`], so they
+//! do not depend on which flags were used. [`Assignments`] holds the prefixes that are assigned to
+//! a specific site. [`KeyHome`] says which *home* (a node that runs Redis commands for other nodes)
+//! serves a key.
 
 mod assignments;
 mod key_home;
@@ -21,8 +22,8 @@ use crate::core::store::is_cache_entry;
 pub struct KeyRoles {
     /// The keys that a node may evict when its store is nearly full.
     pub evictable: KeyPrefixes,
-    /// The keys for which a node without a site runs commands such as `SET NX` on its own copy of
-    /// the data.
+    /// The keys for which a node that belongs to no site may run lock-granting commands, such as
+    /// `SET NX`, against its own copy of the data.
     pub local: KeyPrefixes,
     /// The keys whose Redis commands all run at a single node, whichever site the client is in.
     pub global: KeyPrefixes,

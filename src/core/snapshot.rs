@@ -1,15 +1,17 @@
-//! A snapshot read: many keys from many shards, with no effect shown without its causes
-//! (protocol §20).
+//! Snapshot reads: causally consistent reads of many keys from many shards (protocol §20). If the
+//! result shows a write, it also reflects the writes on which that write depends.
 //!
-//! The entry node keeps the *cut*, the causal metadata that the result must reflect. It starts as
-//! the client's. In each round, one owner of each shard returns a *part*: its versions of the
-//! selected keys. These versions and their dependencies join the cut. A shard is asked again while
-//! its part's *coverage*, the writes that the owner had applied, lacks something in the cut. This
-//! follows the two rounds of COPS-GT (Lloyd et al., SOSP 2011), with a journal of recent writes in
-//! place of old versions.
+//! The node that received the request keeps the *cut*, the set of writes that the result must
+//! reflect. The cut starts as the client's causal metadata. In each round, one owner of each shard
+//! returns a *part*: the owner's versions of the selected keys. These versions and their
+//! dependencies are added to the cut. A part also has a *coverage*, the writes that the owner had
+//! applied. A shard is asked again as long as its coverage lacks a write of that shard that is in
+//! the cut. This follows the two-round algorithm of COPS-GT (Lloyd et al., SOSP 2011), but owners
+//! keep a journal of recent writes instead of old versions.
 //!
-//! [`SnapshotRead`] only decides which shards to ask, and for what, and [`preferred_sources`] which
-//! of their owners. The caller sends the requests. [`AdmittedQuery`] is the owner's side.
+//! [`SnapshotRead`] decides which shards to ask and what to ask for, and [`preferred_sources`]
+//! decides which owners of those shards to ask. The caller sends the requests. [`AdmittedQuery`]
+//! executes a request at an owner.
 
 mod owner;
 mod sources;
@@ -237,8 +239,10 @@ impl SnapshotRead {
     /// Returns the requests of the next round, one for each shard whose entries are out of date.
     ///
     /// A shard is also asked if the read has no position in the shard owner's journal of recent
-    /// writes. Without a position, a later round could get only the shard's current versions. The
-    /// new dependencies of those versions could make the other shards' entries out of date again.
+    /// writes. Such a request gets the read a position, so that later rounds can fetch only the
+    /// changes within the cut. Otherwise a later round could get only the shard's current versions.
+    /// The new dependencies of those versions could make the other shards' entries out of date
+    /// again.
     pub fn requests(&self) -> Vec<PartRequest> {
         let is_asked = |shard: &&ShardRead| self.is_behind(shard) || shard.position.is_none();
         let request = |shard: &ShardRead| PartRequest {
@@ -281,7 +285,7 @@ impl SnapshotRead {
     }
 
     /// Combines the shards' responses from the first round, and marks the result as not consistent.
-    /// This method serves a list request that goes without a snapshot.
+    /// Use this method for a list request that does not require a consistent snapshot.
     pub fn finish_early(self) -> Snapshot {
         Snapshot {
             is_consistent: false,

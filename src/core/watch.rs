@@ -1,24 +1,25 @@
-//! Watches: streams of a prefix's changes that a client can resume at any node (protocol §19).
+//! Watches: streams of the changes to the keys under a prefix. A client can resume a watch at any
+//! node (protocol §19).
 //!
-//! A watch is a change feed that sends states instead of a log of events (ADR 20). It has one
-//! *feed* for each shard, at one of the shard's owners. A feed holds only the keys that are *due*:
-//! changed, and not sent yet. It reads a key's current version when it sends the key, so a slow
-//! client skips intermediate states and costs little memory. The node that serves the client merges
-//! the feeds, and gives each event a [`Cursor`].
+//! A watch sends the current states of changed keys instead of a log of every write (ADR 20). It
+//! has one *feed* for each shard, at one of the shard's owners. A feed holds only the keys that are
+//! *due*: changed, and not sent yet. It reads a key's current version when it sends the key, so a
+//! slow client skips intermediate states and costs little memory. The node that serves the client
+//! merges the feeds, and gives each event a [`Cursor`].
 //!
 //! Invariants:
-//! - Every change at or below the cursor's `since` has been sent. Any replica can find the later
-//!   changes in its store, because they are above its tombstones' collection point or in its record
-//!   of recent deletes.
+//! - Every change at or below the cursor's timestamp `since` has been sent. Any replica can find
+//!   the later changes: each is either still in its store, or in its record of recently deleted
+//!   keys.
 //! - The cursor names every write above `since` that was sent. A replica opens a feed only if it
-//!   has these writes, so no key goes backwards.
-//! - If a replica cannot prove that its history continues the cursor's, the watch is *reset*: the
-//!   client discards its copy and gets all keys again.
+//!   has these writes, so the client never gets an older version of a key after a newer one.
+//! - If a replica cannot prove that it has the history from which the cursor was issued, the watch
+//!   is *reset*: the client discards its copy and gets all keys again.
 //!
-//! Start with `cursor`, the position of a watch. At an owner, `feed` is one feed and `feeds` holds
-//! all of them. At the client's node, `merge` combines their batches. `update` has the messages
-//! between the two nodes. The rules for a cursor that depend on vector clocks and membership are in
-//! `core::replica::admission::watching`.
+//! Start with the module `cursor`, which defines the position of a watch. At an owner, `feed`
+//! implements one feed and `feeds` manages all of them. At the client's node, `merge` combines the
+//! feeds' batches. `update` defines the messages between the two nodes. The rules for a cursor that
+//! depend on vector clocks and membership are in `core::replica::admission::watching`.
 
 mod cursor;
 mod feed;

@@ -1,7 +1,7 @@
 //! The messages that nodes exchange, and their encoding.
 //!
 //! A [`Heartbeat`], a [`WriteBatch`] and its [`PushResponse`] travel on the [`link`] between two
-//! nodes. Requests with a possibly large response are calls:
+//! nodes. A request whose response may be large is sent as a separate HTTP request, a *call*:
 //!
 //! | request | response | purpose |
 //! |---|---|---|
@@ -15,8 +15,8 @@
 //! variants by position, so changing their order or types requires a new version. A receiver
 //! rejects an unknown version or malformed bytes without changing its state.
 //!
-//! A call has the version of the link to its receiver, or [`PROTOCOL`] if there is no link. A
-//! response has the version of its request.
+//! A call uses the protocol version of the link to its receiver, or the oldest version
+//! ([`PROTOCOL`]) if there is no link. A response uses the same version as its request.
 
 pub mod detached;
 pub mod envelope;
@@ -63,7 +63,8 @@ pub const DETOUR_VERSION: u8 = 12;
 
 /// The first protocol version that supports atomic groups (Redis transactions, scripts and commands
 /// of several writes). Pushes mark the writes that must be applied together, a write carries its
-/// role in its group, and an owner that runs a group can call back to the home.
+/// role in its group, and an owner that runs a group for another node can send requests back to
+/// that node.
 pub const SPAN_VERSION: u8 = 12;
 
 /// The first protocol version in which a node waits for the end of another node's long span (a slow
@@ -156,9 +157,10 @@ pub struct Heartbeat {
     /// The latest hash of the sender's values, or `None` if the sender has no such hash. Peers
     /// compare this hash with their own hashes to detect divergence.
     pub digest: Option<Digest>,
-    /// The latest time at which the sender found that old data had returned, as happens when a
-    /// forgotten node rejoins. Zero if that never happened. The receiver resets the watches that
-    /// may have missed the data, and takes part in any pending merge of the data.
+    /// The latest time at which the sender found that old data had returned to the cluster. That
+    /// happens when a node rejoins after the cluster has stopped waiting for it. Zero if that never
+    /// happened. The receiver resets the watches that may have missed the data, and takes part in
+    /// any pending merge of the data.
     pub merge_mark: Timestamp,
     /// The sender's level: the set of write kinds that the sender uses.
     pub level: Level,
@@ -351,8 +353,9 @@ pub enum RepairQuery {
     Writes {
         /// The slots to repair, with the requester's clock for each.
         ranges: Vec<RequestedRange>,
-        /// True to request a full repair, which also compares the whole content of the slots.
-        /// Without this flag, a repair is full only if the requester has missed a tombstone.
+        /// True to request a full repair, which also compares the whole content of the slots. If
+        /// this is false, the peer still makes the repair a full one if the requester has missed a
+        /// tombstone.
         full: bool,
     },
     /// Asks for a page of entries from the stable part of a vector clock. That part holds the
@@ -408,8 +411,8 @@ pub enum RepairResponse {
     /// A page for one slot, without the cells (fields, members and other parts) of its large keys.
     /// The requester fetches those cells with [`RepairQuery::Fragment`].
     OpenPage(RepairPage, PageRest),
-    /// The requested cells of large keys. `None` if the page that those cells belong to is no
-    /// longer open.
+    /// The requested cells of large keys. `None` if the peer can no longer continue the
+    /// [`RepairResponse::OpenPage`] that left those cells out.
     Fragment(Option<Fragment>),
 }
 

@@ -34,9 +34,9 @@ pub fn lost_to_json(lost: &LostWrites, base: Option<Timestamp>) -> String {
 /// key space). The replica uses these bounds to decide which writes it reports to clients as lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HistoryBounds {
-    /// The time at which the slots started without data. Zero until the slots get their first
-    /// watermark after that start. The value is then that watermark, raised above all other known
-    /// watermarks.
+    /// The time at which the slots started without data. This field is zero until the slots first
+    /// get a watermark. It is then set to a timestamp that is at least as high as that watermark
+    /// and all other known watermarks.
     pub origin: Timestamp,
     /// Zero, unless the vector clock was rebuilt from a data directory in the old format 1. A
     /// rebuilt clock may lack the writers that ended at or before this timestamp.

@@ -96,8 +96,9 @@ impl RangeState {
     }
 
     /// True if the two states can be combined into one. Their watermarks, GC horizons and
-    /// `bootstrapped` flags must be equal. Each state's vector clock must also cover the other
-    /// state's writes, ignoring writers that cannot have written to the first state's slots.
+    /// `bootstrapped` flags must be equal. Their vector clocks must also cover the same writes,
+    /// except that each clock may omit the writers that cannot have written to its own state's
+    /// slots.
     fn can_unite_with(&self, other: &Self) -> bool {
         let ours = &self.coverage;
         let theirs = &other.coverage;

@@ -1,7 +1,7 @@
 //! A replica's vector clock: the only proof that the replica has applied a write.
 //!
 //! The clock keeps one entry for each writer that ever wrote, so it grows with every restart. To
-//! keep requests and heartbeats independent of that size, it has two parts:
+//! keep that growth out of requests and heartbeats, the clock is split into two parts:
 //!
 //! - the *recent* part is small, changes with every write, and is sent in full;
 //! - the *stable* part holds writers that have ended and whose writes all members have. It is
@@ -10,7 +10,7 @@
 //! If a writer appears in both parts, the larger timestamp counts. A clock that was decoded from a
 //! message has only the ID of its stable part, until the receiver [resolves](VectorClock::resolve)
 //! the ID to the entries. An unresolved clock covers only the writes in its recent part. Another
-//! clock covers it only if both have the same stable part.
+//! clock covers an unresolved clock only if both have the same stable part.
 
 use std::fmt;
 use std::sync::Arc;
@@ -226,9 +226,10 @@ impl VectorClock {
         self.covers_entries(&other.recent, slots) && self.covers_stable(&other.stable, slots)
     }
 
-    /// Like [`Self::covers_clock`], but optimistic about a stable part of which only the ID is
-    /// known. Such a part counts as covering all writes up to its largest timestamp. A node looks
-    /// up the entries of stable parts only for the clocks of its own shard.
+    /// True if this clock may cover every write in `slots` that `other` covers. Unlike
+    /// [`Self::covers_clock`], this check is optimistic if a stable part (the entries of ended
+    /// writers) is known only by its ID, as is the case for the clocks of other shards. Such a part
+    /// counts as covering all writes up to its largest timestamp.
     pub fn may_cover(&self, other: &Self, slots: &SlotSet) -> bool {
         if self.stable.is_resolved() && other.stable.is_resolved() {
             return self.covers_clock(other, slots);

@@ -2,8 +2,8 @@
 //!
 //! A node normally uses its own clock. A majority of members can overrule that clock: if they agree
 //! on a time that differs by more than the allowed drift, the node uses their median. Without such
-//! a majority, the node trusts its own clock even if it is wrong. A single node, or a laptop that
-//! has slept, therefore follows its own clock.
+//! a majority, the node trusts its own clock even if it is wrong. A node that runs alone therefore
+//! always follows its own clock, even when that clock jumps, as it does after a laptop has slept.
 //!
 //! The node stores each peer's clock as an offset from its own monotonic clock, so an old reading
 //! stays usable. When its wall clock jumps, the node discards these readings, because all clocks

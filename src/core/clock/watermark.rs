@@ -3,7 +3,8 @@
 //!
 //! Every heartbeat carries several watermarks, and each has an entry for every member. Normally all
 //! entries have the same timestamp. Such a watermark is kept as that timestamp and a shared list of
-//! the members, so that decoding, copying and comparing it do not grow with the cluster.
+//! the members, so that the cost of decoding, copying and comparing it does not grow with the
+//! cluster.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -11,9 +11,9 @@ pub enum Scope {
     /// The home serves the keys under a `--redis-global` prefix, for all nodes that have such a
     /// prefix.
     Global,
-    /// The keys that are assigned to one site, such as the keys of a queue. The home of that site
-    /// runs their commands. That home first needs the writes that other homes made to these keys in
-    /// its place. Only from protocol 12 on.
+    /// The home serves the keys that are assigned to its site, such as the keys of a job queue.
+    /// Other sites may have served these keys during an outage, so the home must first get their
+    /// writes. This scope exists from protocol 12 on.
     Assigned,
 }
 

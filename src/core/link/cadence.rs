@@ -1,8 +1,9 @@
 //! Decides how often each peer gets a heartbeat (protocol §5).
 //!
-//! Watermarks need heartbeats between all pairs of members, so their number grows with the square
-//! of the cluster's size. Only nodes that share slots need them often. In a large cluster, all
-//! other links are *slow*: they get one heartbeat in [`SLOW_STRIDE`].
+//! Watermarks advance only if all pairs of members exchange heartbeats, so the number of heartbeats
+//! grows with the square of the cluster's size. Only nodes that share slots need frequent
+//! heartbeats. In a large cluster, all other links are *slow*: they carry only one in every
+//! [`SLOW_STRIDE`] heartbeats.
 
 use std::collections::BTreeSet;
 

@@ -2,9 +2,10 @@
 //!
 //! Invariants:
 //! - A request gets at most one response.
-//! - A write's response is never withheld, so a write is never repeated as a call.
-//! - A node responds to each request that it has begun before it says goodbye. A request without a
-//!   response at the goodbye has therefore had no effect.
+//! - The response to a write is always sent on the link, so a write is never repeated over HTTP. A
+//!   read may have to be repeated over HTTP if its response is large or the link is congested.
+//! - Before a node announces its shutdown, it responds to each request that it has begun. A request
+//!   that is still unanswered at that announcement has therefore had no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,7 +97,7 @@ impl Forwards {
     }
 
     /// Gives up the peer's unanswered requests, and returns an `Abandoned` response for each. These
-    /// responses must precede this node's goodbye.
+    /// responses must be sent before this node announces its shutdown.
     pub fn abandon_received(&mut self) -> impl Iterator<Item = ForwardFrame> + use<> {
         let ids = std::mem::take(&mut self.received).into_keys();
         ids.map(|id| ForwardFrame::Response(id, Some(Box::new(ForwardResponse::Abandoned))))

@@ -1,11 +1,11 @@
 //! The pushes that have arrived on one connection and have not been acknowledged.
 //!
-//! The inbox releases pushes in the order of their arrival. A large write arrives only as an
-//! announcement, so the pushes behind it wait until a call has fetched it. If that call fails, the
-//! write counts as refused, and a repair fetches it later.
+//! The inbox releases pushes in the order of their arrival. A large write is only announced on the
+//! link, and must be fetched by an HTTP request. Later pushes wait for that fetch. If the fetch
+//! fails, the write counts as refused, and a repair fetches the write later.
 //!
-//! Responses are collected into cumulative acknowledgements. These leave with the next heartbeat,
-//! unless the sender has asked for them.
+//! The responses to pushes are combined into cumulative acknowledgements. These are sent with the
+//! next heartbeat, or earlier if the sender of the pushes asks for them.
 
 use std::collections::VecDeque;
 
@@ -81,7 +81,8 @@ impl Inbox {
     /// Adds a pushed batch.
     ///
     /// # Errors
-    /// [`WireError::Inconsistent`] if the sender has exceeded the window; nothing was added.
+    /// [`WireError::Inconsistent`] if the sender has too many unacknowledged pushes, or if the
+    /// flags from [`Inbox::mark_spans`] do not match the batch; nothing was added.
     pub fn add_batch(&mut self, mut batch: WriteBatch) -> Result<(), WireError> {
         batch.continued = std::mem::take(&mut self.marks);
         if !batch.continued.is_empty() && batch.continued.len() != batch.writes.len() {
@@ -96,10 +97,12 @@ impl Inbox {
         Ok(())
     }
 
-    /// Adds the announcement of a large write.
+    /// Adds the announcement of a write that is too large for a frame, and must be fetched over
+    /// HTTP.
     ///
     /// # Errors
-    /// As for [`Inbox::add_batch`].
+    /// [`WireError::Inconsistent`] if the sender has too many unacknowledged pushes; nothing was
+    /// added.
     pub fn add_announced(&mut self, announced: ArrivingWrites) -> Result<(), WireError> {
         self.add(InboxItem::Announced(announced, self.marks == [true]))
     }
@@ -107,7 +110,8 @@ impl Inbox {
     /// Adds a push that this node refuses.
     ///
     /// # Errors
-    /// As for [`Inbox::add_batch`].
+    /// [`WireError::Inconsistent`] if the sender has too many unacknowledged pushes; nothing was
+    /// added.
     pub fn add_refused(&mut self, writer: Writer, refusal: PushRefusal) -> Result<(), WireError> {
         self.add(InboxItem::Complete(Released::Refused(writer, refusal), 0))
     }

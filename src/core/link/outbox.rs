@@ -3,10 +3,11 @@
 //! Pushes are pipelined: the outbox hands out the next batch without waiting for a response, up to
 //! a window of pushes and bytes in flight. The receiver acknowledges them in order, normally only
 //! with its next heartbeat. The outbox asks for an earlier acknowledgement when a client waits for
-//! it, or when the window would otherwise stall.
+//! that acknowledgement, or when the window would otherwise fill up.
 //!
-//! A push costs both nodes far more than a write within it. A write that closely follows another is
-//! therefore *held* for a moment, so that a stream of writes shares few pushes.
+//! Sending one more push costs both nodes far more than adding one more write to a push. A write
+//! that closely follows another is therefore *held* (delayed) for a moment, so that a stream of
+//! writes is batched into few pushes.
 //!
 //! Pushes are never retried. If the queue overflows or the connection ends, the peer fetches the
 //! missing writes by a repair.

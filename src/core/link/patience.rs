@@ -1,14 +1,16 @@
 //! Decides what a long outage does to the repairs in progress on a link (protocol §4, ADR 34).
 //!
 //! A long outage normally ends a repair, so that the replica can ask another peer. But the repair
-//! may itself be the cause: before protocol 10, a page holds whole keys, and a node sends no
-//! heartbeat while it reads or decodes a huge one. Every attempt would then end in the same way.
+//! may itself have caused the outage. Before protocol 10, a repair response (a *page*) holds whole
+//! keys, and a node sends no heartbeat while it reads or decodes a huge key. Every attempt would
+//! then end in the same way.
 //!
-//! After such a failure, the link's next repairs therefore wait for it to recover, and each further
-//! failure doubles that wait. A page is never used before the link has settled.
+//! After such a failure, the next repairs on that link therefore wait for the link to recover, and
+//! each further failure doubles that wait. A page is never used until the link is allowed to carry
+//! repairs again.
 //!
-//! Only time resets the wait. A successful repair must not, because small pages may precede the
-//! large one in every round.
+//! The wait is reset only when no repair has failed for a while. A successful repair must not reset
+//! it, because every attempt may fetch small pages successfully before it fails on the large page.
 
 use super::Link;
 use crate::core::Millis;

@@ -1,7 +1,7 @@
 //! Estimates the round trip of a link from its latest samples.
 //!
 //! A sample includes the time that the two processes took to read their sockets. The estimates are
-//! a minimum and a median, so one pause of a process does not stretch the link's deadline.
+//! a minimum and a median, so one pause of a process does not lengthen the link's timeout.
 
 /// The number of samples kept: two seconds of heartbeats.
 const SAMPLES: usize = 8;
@@ -38,9 +38,9 @@ impl RoundTrip {
     }
 
     /// Returns the milliseconds to add to a timeout for this link's latency. The result is about
-    /// eight round trips, enough for TCP to resend a lost segment twice. Six round trips count at
-    /// the length of the shortest sample, and two at the median. Queueing delay therefore counts
-    /// only twice, and a busy machine still notices a failure quickly.
+    /// eight round trips, enough for TCP to resend a lost segment twice. It is computed as six
+    /// times the shortest sample plus twice the median. The shortest sample contains little
+    /// queueing delay, so a busy machine still notices a failure quickly.
     pub fn allowance_ms(&self) -> u64 {
         (6 * self.least_us + 2 * self.median_us) / 1_000
     }

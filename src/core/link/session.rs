@@ -1,14 +1,14 @@
 //! The protocol on one connection to a peer, as a state machine from bytes to bytes.
 //!
-//! A [`LinkSession`] begins when the handshake has ended, and is dropped with its connection. The
-//! writes that it has not delivered are lost with it, and the peer fetches them by a repair. No
-//! state carries over to the next connection, except for the [`Link`] that judges the outage.
+//! A [`LinkSession`] begins when the handshake has ended, and is dropped with its connection. Any
+//! writes that the session has not delivered by then are dropped, and the peer fetches them by a
+//! repair. No state carries over to the next connection, except for the failure detector, [`Link`].
 //!
 //! Invariants:
 //! - Pushes are sent and delivered in the order in which the writes were made.
-//! - A heartbeat follows the cluster state that it refers to.
-//! - A heartbeat that overtakes queued writes says so. The receiver therefore never mistakes a
-//!   delayed write for a lost one.
+//! - A heartbeat is sent after the frame with the cluster state that the heartbeat refers to.
+//! - A heartbeat that overtakes queued writes names the first of those writes. The receiver
+//!   therefore never mistakes a delayed write for a lost one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ pub struct Reception<'a> {
 /// The work that a session hands to its caller. Effects must be performed in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkEffect {
-    /// Pass the peer's heartbeat on.
+    /// Pass the peer's heartbeat to the rest of the node.
     Heartbeat(Heartbeat),
     /// Pass the peer's liveness report on to the membership.
     Liveness(Arc<LivenessReport>),
@@ -185,7 +185,8 @@ impl LinkSession {
     /// values are compressed only if the peer is in another zone.
     ///
     /// # Errors
-    /// As for [`Outbox::push`].
+    /// [`OutboxOverflow`] if the outbox is full. The outbox then drops all queued writes; see
+    /// [`Outbox::push`].
     pub fn push(
         &mut self,
         pushed: PushedWrite,

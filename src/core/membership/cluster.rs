@@ -107,7 +107,7 @@ impl ClusterState {
     }
 
     /// Records that a node has moved from the address `old` to the address `origin.author`.
-    /// `generation` identifies the node's last run at `old`.
+    /// `generation` identifies the node's last run at the address `old`.
     ///
     /// The cluster stops waiting for that run, and a new shard map replaces `old` with the new
     /// address. If a node with a later generation already runs at `old`, nothing changes.
@@ -209,8 +209,9 @@ impl ClusterState {
         owned.union(&self.newest_map.slots_of(node))
     }
 
-    /// Returns the members to which `own` pushes its writes. These members own at least one slot of
-    /// the current shard range of `own`, in the active map or in the newest map.
+    /// Returns the members to which `own` pushes its writes. These are the other members that own
+    /// any of the slots that `own` has in the active shard map. A member counts if it owns such a
+    /// slot in either the active map or the newest map.
     pub fn shard_peers(&self, own: Member) -> BTreeSet<Member> {
         let slots = self.active_map.slots_of(own);
         let others = self.members().filter(|member| *member != own);

@@ -1,15 +1,16 @@
 //! This node's view of the cluster: which members are up, down, removed or forgotten.
 //!
 //! - The *members* are the nodes in the [`ClusterState`]. A node becomes a member when any node
-//!   lists it in `VIEW`, or when it sends a heartbeat. It stays a member until it is forgotten.
+//!   lists it in the setting `VIEW`, or when it sends a heartbeat. It stays a member until it is
+//!   *forgotten*, which means that the cluster stops waiting for its writes.
 //! - The *view* holds the members that are up, and the nodes within their *grace period*. It omits
 //!   the nodes that an operator has removed, even if they are up.
 //! - A grace period gives a node time to respond. It begins at start-up or with `PUT /view`, and
 //!   ends early if the node is up. The grace period that begins at start-up also ends if a peer
 //!   reports the node down. An added address that never responds is dropped without becoming a
 //!   member.
-//! - A *stranger* is a node that has a link, but is neither a member nor added. It has no effect on
-//!   the view or the member limit until one of its heartbeats is accepted.
+//! - A *stranger* is a node that has a link, but is not a member and was not added by an operator.
+//!   It has no effect on the view or the member limit until one of its heartbeats is accepted.
 //!
 //! [`Membership`] performs no I/O. It takes time and randomness as arguments and returns
 //! [`MembershipEffect`]s in a deterministic order.
@@ -63,11 +64,11 @@ pub enum AddOutcome {
 /// The result of a request to remove a node from the view or to forget it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemoveOutcome {
-    /// The node has left this node's view. Other nodes remove that node from their views when
-    /// heartbeats bring them the news.
+    /// The named node has been removed from this node's view. The other nodes remove the named node
+    /// from their views when they learn of the request from heartbeats.
     Removed,
     /// The named node has left the view, and this node no longer waits for the named node's writes.
-    /// Other nodes do the same when heartbeats bring them the news.
+    /// Other nodes do the same when they learn of the request from heartbeats.
     Forgotten,
     /// The node to remove is not in the view, or the node to forget is unknown; nothing was
     /// changed.

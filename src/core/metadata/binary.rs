@@ -14,8 +14,8 @@ use crate::core::write::Dependencies;
 /// release therefore ignores the field, and runs the request at its current time.
 const AS_OF: u64 = 1 << 63;
 
-/// The lowest of the three bits below `AS_OF`. From protocol 12 on, these bits hold
-/// [`Metadata::role`].
+/// The multiplier that shifts [`Metadata::role`] into bits 60 to 62 of the `read_token` field, just
+/// below the `AS_OF` bit. The role is sent from protocol 12 on.
 const ROLE_UNIT: u64 = 1 << 60;
 
 /// Serializes a field with `#[serde(with = "MetadataFields")]`. Clients get a different, JSON form.

@@ -11,8 +11,8 @@ pub enum GroupRole {
     /// A dry run: the write is checked, but not made. If the write would succeed, the outcome is
     /// `Edited` with the number of bytes that the write would add.
     Trial = 1,
-    /// The first write of a group that was found to fit into the store. The write may use the
-    /// store's reserve, the extra room above its size limit.
+    /// The first write of a group, made after a check that the whole group fits into the store. The
+    /// write may use the store's reserve, the extra room above its size limit.
     Admitted = 2,
     /// A later write of a group that runs outside a span, and so is not replicated atomically. The
     /// write may exceed the store's size limit, and is not refused after a pause of the process.

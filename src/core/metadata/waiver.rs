@@ -1,8 +1,9 @@
 //! The dependencies that a request with `Prefer: available` skips (protocol §7).
 //!
 //! The request runs with lowered clock entries, so a write that it makes does not depend on the
-//! missing writes. The response's metadata gets the original entries back, so the client's
-//! guarantee resumes when those writes return. `stamp` stays, so a new write wins over them.
+//! missing writes. The original entries are restored in the response's metadata, so the client is
+//! guaranteed to see the missing writes once they are available again. The metadata's timestamp
+//! (`stamp`) is not lowered, so a new write still wins over the missing writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +28,8 @@ pub struct Backlog {
     /// The peers that push no writes to this node at present, or pushed none a moment ago. Their
     /// links are broken, or are waiting after an outage.
     pub withholding: BTreeSet<Member>,
-    /// Like `caps`, for the known writers of the peers in `withholding`.
+    /// For each known writer of the peers in `withholding`, the timestamp of that writer's last
+    /// write that the nearest owners have applied.
     pub withheld_caps: WriterCaps,
 }
 

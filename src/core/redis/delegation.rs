@@ -1,8 +1,9 @@
-//! Chooses the owner that runs commands for a home which does not own their shard (ADR 54, ADR 63).
+//! Chooses the owner to which a home delegates commands for a shard that the home does not own (ADR
+//! 54, ADR 63). The home is the node that normally runs all Redis commands of a site.
 //!
-//! The best owner has all writes on which the site depends. Any other owner would have to wait for
-//! those writes, or skip them. The home cannot see the owners' clocks, so the home infers the best
-//! owner from its own past requests.
+//! The best owner has all writes on which the site's clients depend. Any other owner would have to
+//! wait for those writes, or skip them. The home cannot see the owners' clocks, so the home infers
+//! the best owner from its own past requests.
 
 use super::history::ClientHistory;
 use super::home::Homes;

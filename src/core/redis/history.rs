@@ -1,8 +1,8 @@
 //! Decides which of its dependencies the node session waits for (ADR 44).
 //!
 //! The node session is the one causal client that all Redis connections of a node share. The
-//! session skips the writes that will not arrive soon. A writer's *cap* is the last write of that
-//! writer that a request still waits for.
+//! session skips the writes that will not arrive soon. It does so by giving their writer a *cap*: a
+//! request waits only for that writer's writes up to the cap.
 
 use super::overdue::{OverdueWriters, UnadoptedWrites};
 use crate::core::Millis;
@@ -76,10 +76,11 @@ impl ClientHistory {
         let mut skipped = self.sparing_decisions(decides, self.caps());
         skipped.extend(given_up);
         waiver.skip(&skipped, deps);
-        // An open span holds back the ticks that advance the watermark. The watermark may therefore
-        // never reach a `base` that one of the group's own responses has added to the group's
-        // dependencies. A refusal would leave the group half done, so the last attempt skips the
-        // base.
+        // On the last attempt of a transaction that has already written, skip `deps.base` (the
+        // timestamp that stands for old dependencies), because a refusal would leave the
+        // transaction half done. The wait for `base` may never end: one of the transaction's own
+        // responses may have raised it, and the watermark cannot advance to it while the
+        // transaction defers the replica's ticks.
         if attempt.is_last && attempt.continues_group {
             waiver.skip_base(deps);
         }
@@ -110,8 +111,9 @@ impl ClientHistory {
         decided.retain(|writer, _| self.metadata.deps.clock.get(writer) > Timestamp::ZERO);
     }
 
-    /// Records that a decision of the site skips `missing`, whose writers are down. Later decisions
-    /// then do not wait for those writes either, even when their writers return.
+    /// Records that a decision (a command that can grant a lock) in the site's scope skips the
+    /// writes in `missing`, because their writers are down. Later decisions then do not wait for
+    /// those writes either, even when their writers return.
     fn forgo_decisions(&mut self, missing: &Dependencies) {
         self.decided[Scope::Site as usize]
             .retain(|writer, _| missing.clock.get(writer) == Timestamp::ZERO);
@@ -121,8 +123,9 @@ impl ClientHistory {
         &self.decided[scope as usize]
     }
 
-    /// Raises `caps` to the writes of earlier decisions in `scope`, so that a new decision skips
-    /// none of those writes.
+    /// Raises the limits in `caps`, so that a new decision (a command that can grant a lock) waits
+    /// for all writes of earlier decisions in `scope`. Returns `caps` unchanged if `scope` is
+    /// `None`.
     fn sparing_decisions(&self, scope: Option<Scope>, mut caps: WriterCaps) -> WriterCaps {
         if let Some(scope) = scope {
             for (writer, cap) in &mut caps {
@@ -158,10 +161,11 @@ impl ClientHistory {
         self.backlog_valid_until = now + BACKLOG_VALID_MS;
     }
 
-    /// Returns the writer that is most likely to have all the session's writes in `shard`. Prefers
-    /// a [stand-in](Self::is_stand_in), then a writer in `fit`, and then the writer of the latest
-    /// write. The latest write alone is not enough: an owner in a repair can accept a write in one
-    /// slot while that owner lacks earlier writes in another slot.
+    /// Returns the writer that is most likely to have all the session's writes in `shard`. The
+    /// first choice is a [stand-in](Self::is_stand_in), a writer that has writes of the session
+    /// which the nearest owners lack. Next comes a writer at one of the healthy nodes in `fit`, and
+    /// then the writer of the latest write. The latest write alone proves little: during a repair,
+    /// an owner can accept a write in one slot while it lacks earlier writes in another slot.
     pub(crate) fn best_writer(&self, shard: ShardRange, fit: &[Address]) -> Option<Writer> {
         let in_shard = self
             .written
@@ -193,10 +197,10 @@ impl ClientHistory {
     /// Returns for each lagging writer the last write to wait for. These caps never make the
     /// session skip one of its own writes.
     ///
-    /// A [stand-in](Self::is_stand_in) goes on serving the session, and may lack the writes of the
-    /// nearest owners. From the other writers in the stand-in's shard, the session therefore awaits
-    /// only the session's own writes. The same rule applies to a writer whose link withholds
-    /// writes.
+    /// A [stand-in](Self::is_stand_in) is a writer that has served the session in place of the
+    /// nearest owners. It keeps serving the session, and may lack the writes of those owners. From
+    /// the other writers in the stand-in's shard, the session therefore awaits only the session's
+    /// own writes. The same rule applies to a writer whose link withholds writes.
     fn caps(&self) -> WriterCaps {
         let mut caps = self.backlog.caps.clone();
         let mut stand_ins: Vec<Writer> = caps.keys().copied().collect();

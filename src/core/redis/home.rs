@@ -1,20 +1,22 @@
 //! Chooses the *home*, the node that runs the Redis commands of a site or of the global keys
 //! (protocol §27).
 //!
-//! Each node chooses the most *senior* of itself and its linked peers: the one in the best
-//! condition, and of those the one that has been in that condition longest. Nodes that hear the
-//! same reports agree, so there is no election. A node that recovers becomes the most junior, so
-//! there is no failback. A peer also counts as linked by a *detour* through a third node.
+//! Each node chooses the most *senior* node among itself and its connected peers. That is the node
+//! with the best health condition, and among equals the one that has been in that condition
+//! longest. Nodes that receive the same reports choose the same home, so there is no election. A
+//! node that recovers becomes the least senior of the healthy nodes, so there is no failback. A
+//! peer that is reached through a third node (a *detour*) also counts as connected.
 //!
 //! A site's home also runs the commands for the keys that are assigned to its site, and *stands in*
-//! for a site that is out of reach. It takes those keys over from the nodes of the other sites.
+//! for an unreachable site by serving that site's assigned keys too. Before it starts to serve
+//! assigned keys, it asks the nodes of the other sites to hand over.
 //!
-//! Invariant: a node runs *decisions*, the commands that can grant a lock, only after each linked
-//! peer has *handed over* by confirming that the peer runs no decisions, or has failed to do so for
-//! [`TAKEOVER_MS`]. Two linked nodes thus never decide at once.
+//! Invariant: a node runs *decisions*, the commands that can grant a lock, only after each
+//! connected peer has *handed over* by confirming that the peer runs no decisions, or has failed to
+//! confirm within [`TAKEOVER_MS`]. Two connected nodes thus never run decisions at the same time.
 //!
-//! Start with [`Homes::next_hop`]. `health` derives the node's own condition, `detour_search` opens
-//! detours, and `queues` has the rules for job queues.
+//! Start with [`Homes::next_hop`]. The module `health` derives the node's own condition,
+//! `detour_search` opens detours, and `queues` has the rules for job queues.
 
 mod detour_search;
 mod health;
@@ -65,19 +67,20 @@ const REPORT_MS: Millis = 1_000;
 /// A gap of this length between two ticks counts as a stall of the process. Clients may time out
 /// during such a stall, even if it is too short to break a link.
 const STALL_MS: Millis = 1_000;
-/// If a node has reached a peer of its site only through a third node for this long, the first node
-/// lowers its own rank as a candidate for the home. The current home waits twice as long. The peer
-/// at the other end of the home's detour then lowers its rank first, and does not become the next
-/// home.
+/// A node lowers its own rank as a candidate for the home after it has reached a peer of its site
+/// only through a third node for this long. The current home waits twice as long. If the direct
+/// link between the home and a peer fails, the peer therefore lowers its rank first, and does not
+/// become the next home.
 const DETOUR_MS: Millis = 400;
 /// If this node has reached its home only through a third node for this long, this node reports
 /// itself as cut off, so that a load balancer prefers other nodes.
 const LONG_DETOUR_MS: Millis = 2_000;
 /// After a node returns from an outage, all its links carry writes again within this time.
 const RETURN_MS: Millis = 6_000;
-/// When a home loses all its links, it backdates its change of condition by this time. The home
-/// then outranks a peer that was isolated at the same moment, and stays the home after the
-/// partition. The home's clients therefore need not wait for their writes to reach another node.
+/// When a home loses all its links, it backdates the resulting change of its health condition by
+/// this time. Among nodes in the same condition, the one that entered it first becomes the home.
+/// The home therefore outranks a peer that was isolated at the same moment, and stays the home
+/// after the partition. Its clients then need not wait for their writes to reach another node.
 const HOME_LEAD_MS: Millis = 500;
 
 /// Where a Redis command must run, or why it cannot run yet.
@@ -105,7 +108,8 @@ pub type Tenure = u64;
 /// What this node knows about one peer's Redis port, and about the connection to that peer.
 #[derive(Debug, Clone, Default)]
 struct SitePeer {
-    /// The peer's latest report. `None` if none has arrived, as with a node that has no site.
+    /// The peer's latest report. `None` if no report has arrived. A peer without a site never sends
+    /// one.
     report: Option<SiteReport>,
     /// True if `report` arrived on the current connection.
     is_linked: bool,
@@ -229,8 +233,9 @@ impl Homes {
             self.health.fall_behind(now);
         }
         let condition = self.health.observe(health, is_home, now);
-        // Also require a connected peer. An isolated node that has forgotten its peers no longer
-        // counts as behind, but it is still isolated.
+        // The node has returned from isolation only if a peer is connected. `is_behind` alone is
+        // not enough, because it also becomes false when an isolated node stops waiting for its
+        // peers.
         let has_returned = !self.health.is_behind()
             && !self.is_waking(now)
             && self.peers.values().any(|it| it.is_linked);
@@ -556,7 +561,8 @@ impl Homes {
             .as_ref()
     }
 
-    /// Iterates over the members that have reported on their present connections.
+    /// Iterates over the connected members, each with its report. Omits a member whose report has
+    /// not arrived on the current connection yet.
     fn linked(&self) -> impl Iterator<Item = (Address, &SiteReport)> {
         let members = self.members.iter();
         members.filter_map(|it| Some((*it, self.report_of(*it)?)))
@@ -637,9 +643,9 @@ impl Homes {
     }
 
     /// True if this node must wait for the lock-granting writes that a peer reports, before this
-    /// node runs commands that can grant a lock. The established home of a site does not wait. That
-    /// home has granted locks without those writes so far, and the link that would bring them is
-    /// still recovering from an outage.
+    /// node runs commands that can grant a lock. The result is false if this node is already acting
+    /// as the home, except in the global scope. Such a home has granted locks without those writes
+    /// so far, and the link that would bring the writes is still recovering from an outage.
     pub fn adopts_decisions(&self, scope: Scope) -> bool {
         scope == Scope::Global || self.role(scope) != HomeRole::Home
     }
@@ -729,7 +735,8 @@ impl Homes {
         self.started_at.is_some() && now > self.ticked_at + self.pause_ms
     }
 
-    /// Like [`Homes::is_outdated`], but also true after a stall that is too short to break a link.
+    /// True if the process has stalled since the last tick. Unlike [`Homes::is_outdated`], this
+    /// includes a stall that is too short to break a link.
     pub fn has_stalled(&self, now: Millis) -> bool {
         self.started_at.is_some() && now > self.ticked_at + self.pause_ms.min(STALL_MS)
     }

@@ -1,7 +1,9 @@
-//! The writers for which a node session has stopped waiting (ADR 42).
+//! Tracks the writers whose writes the node session has stopped waiting for (ADR 42). The node
+//! session is the one causal client that all Redis connections of a node share.
 //!
-//! After a partition heals, no owner has the writes of both sides until the repair ends. A session
-//! that depends on both would make each of its callers wait in vain.
+//! After a partition heals, no owner has the writes of both sides until the repair ends. If the
+//! session depended on writes from both sides and did not skip them, each of its requests would
+//! wait until it timed out.
 
 use std::collections::BTreeMap;
 

@@ -1,15 +1,17 @@
-//! Makes Redis transactions and scripts atomic: no write leaves or enters a node in the middle of a
-//! transaction or script (protocol §29, ADR 56).
+//! Makes Redis transactions and scripts atomic: while one of them runs, the node neither replicates
+//! its own writes nor applies its peers' writes (protocol §29, ADR 56).
 //!
-//! A *group* is a transaction, a script, or a command of several writes. It runs in place, and has
-//! no rollback. A *span* is all that the node writes while any group is open. Meanwhile [`Spans`]
-//! keeps back the node's pushes and the replica's events, and so its checkpoints, repair pages and
-//! exports, and the writes of its peers. Only the gate, which executes client requests, runs.
+//! A *group* is a transaction, a script, or a command of several writes. It changes the store
+//! directly, and has no rollback. A *span* consists of all writes that the node makes while at
+//! least one group is running. During a span, [`Spans`] defers the node's pushes to its peers, and
+//! the replica's events. That also defers checkpoints, repair pages, exports and the writes from
+//! peers. Only the gate, which executes client requests, keeps running.
 //!
-//! A span is *long* once it is [`LONG_SPAN_US`] old. The writes of other clients then wait for its
-//! end, because the node could neither replicate nor persist them.
+//! A span is *long* once it is [`LONG_SPAN_US`] old. The writes of other clients then wait for the
+//! span to end, because the node could neither replicate nor persist those writes before then.
 //!
-//! Invariant: no checkpoint, page or export has a vector clock that covers only a part of a span.
+//! Invariant: no checkpoint, repair page or export has a vector clock that covers only a part of a
+//! span.
 //!
 //! [`LongSpans`] records the time spent in long spans, and [`HeartbeatRepeater`] keeps the links
 //! alive during a span.

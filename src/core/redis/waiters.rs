@@ -1,13 +1,14 @@
 //! The blocked Redis commands, such as BLPOP, that wait at an owner of their keys (protocol §30).
 //!
-//! A *listing* registers a command at this owner for some keys. A wake-up is only a hint: the
-//! command then tries again at its home. The owner reads a key when the key changes, and when a
-//! waiter comes or goes, unless the owner knows the key to be absent. Workers that keep waiting for
-//! the same empty queues therefore cause no read. `key_waiters` chooses whom to wake.
+//! A *listing* registers a command at this owner for some keys. A wake-up is only a hint: the woken
+//! command is run again, and may block again. To decide which commands to wake, the owner reads a
+//! key whenever the key changes. It also reads the key when a waiting command is added or removed,
+//! unless it knows that the key is absent. Workers that keep waiting for the same empty queues
+//! therefore cause no reads. The module `key_waiters` chooses the commands to wake.
 //!
-//! Invariant: a listing joins the queues of its keys only within the memory limit. Any other
-//! command is *polled*: it is woken after a second instead. A command that is listed without keys
-//! is polled too.
+//! Invariant: a command is added to the wait queues of its keys only if the memory limit allows it.
+//! Otherwise the command is *polled*: a timer wakes it after one second. A command that is
+//! registered without keys is polled too.
 //!
 //! Times are microseconds on any monotonic clock.
 
@@ -221,8 +222,8 @@ impl BlockedClients {
         Some(key)
     }
 
-    /// Takes the result of a read, which is `Ok(None)` for an absent key. Returns the commands to
-    /// wake, in order.
+    /// Processes the result of reading `key`. The result is `Ok(None)` if the key is absent.
+    /// Returns the commands to wake, in order.
     pub fn finish_read<E>(
         &mut self,
         key: &Key,
@@ -258,8 +259,9 @@ impl BlockedClients {
         self.reviews.first().map(|it| it.0)
     }
 
-    /// Queues another read of each key whose timer has expired. The timer runs while woken pop
-    /// commands have yet to take the key's elements. The new read can wake further commands.
+    /// Queues another read of each key whose timer has expired. A key has a timer if it has
+    /// elements, but some of its blocked pops have not been woken yet, because earlier pops go
+    /// first. The new read can wake those remaining pops.
     pub fn advance(&mut self, now: i64) {
         while self.next_review().is_some_and(|it| it <= now)
             && let Some((_, key)) = self.reviews.pop_first()

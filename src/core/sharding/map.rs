@@ -194,7 +194,8 @@ impl ShardMap {
     /// have neither sites nor zones.
     ///
     /// # Errors
-    /// [`TooFewNodes`] as for [`initial`](Self::initial).
+    /// [`TooFewNodes`] if `shards` is 0, exceeds [`ShardRange::SHARDS_MAX`], or leaves a shard with
+    /// fewer than [`REPLICAS_MIN`] nodes.
     pub fn resharded(
         &self,
         nodes: impl IntoIterator<Item = Member>,
@@ -213,7 +214,8 @@ impl ShardMap {
     /// these goals allow. The assignment is deterministic.
     ///
     /// # Errors
-    /// [`TooFewNodes`] as for [`initial`](Self::initial).
+    /// [`TooFewNodes`] if `shards` is 0, exceeds [`ShardRange::SHARDS_MAX`], or leaves a shard with
+    /// fewer than [`REPLICAS_MIN`] nodes.
     pub fn resharded_over<'a>(
         &self,
         nodes: impl IntoIterator<Item = (Member, Location<'a>)>,
@@ -257,8 +259,8 @@ impl ShardMap {
         let members = shards.get_mut(usize::try_from(shard.0).ok()?)?;
         members.push(node);
         members.sort_unstable();
-        // The epoch stays the same so that a concurrent reshard wins. Otherwise this map would undo
-        // the reshard.
+        // Keep the epoch, so that the map of a concurrent reshard, which raises the epoch, has the
+        // larger ID and wins. Otherwise this map could undo the reshard.
         let id = MapId {
             epoch: self.id.epoch,
             timestamp: origin.wall_ms.max(self.id.timestamp + 1),

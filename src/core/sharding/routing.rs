@@ -203,11 +203,11 @@ impl Topology {
         far.chain(&self.unreachable).copied().collect()
     }
 
-    /// True if this node may forward requests for its own shard to `node` while this node lacks a
+    /// True if `node` may serve requests for this node's own shard, when this node lacks a
     /// dependency of those requests. `node` must be within `radius`.
     ///
-    /// A node in another site never qualifies, however near it is. This node would lack the writes
-    /// made there until its repair or a partition has ended.
+    /// A node in another site never qualifies, however near it is. Writes made in another site
+    /// might not reach this node until a repair has finished or a partition has healed.
     pub fn may_stand_in(&self, node: Address, radius: Option<Distance>) -> bool {
         Some(self.distance_to(node)) <= radius && !self.is_outside_site(node)
     }
@@ -251,7 +251,7 @@ impl Topology {
             && (!self.is_outside_site(node) || self.is_outside_site(other))
     }
 
-    /// Returns the protocol version of the link to `node`, or `None` without a link.
+    /// Returns the protocol version of the link to `node`, or `None` if there is no working link.
     pub fn version_for(&self, node: Address) -> Option<u8> {
         self.versions.get(&node).copied()
     }

@@ -1,7 +1,8 @@
 //! Sets of slots, as sorted runs of consecutive slots.
 //!
-//! A shard consists of few runs, so its set takes a few bytes in memory and on the wire. That
-//! matters because every heartbeat carries sets. A set is serialized as `(first, last)` pairs.
+//! A shard consists of few runs, so its set of slots takes only a few bytes in memory and on the
+//! wire. That matters because every heartbeat carries such sets. A set is serialized as
+//! `(first, last)` pairs.
 
 use std::fmt;
 use std::ops::Range;

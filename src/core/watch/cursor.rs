@@ -1,8 +1,9 @@
 //! The position of a watch, and the opaque text in which clients carry it.
 //!
 //! The text is base64url. It encodes a format byte, a hash of the query, the [`Cursor`] in postcard
-//! format, and a checksum. The checksum detects a cursor that was cut off or mistyped. It is no
-//! signature: a fabricated cursor can only make its own watch skip or repeat keys.
+//! format, and a checksum. The checksum detects a cursor that was cut off or mistyped. The checksum
+//! does not authenticate the cursor, but a fabricated cursor can only make its own watch skip or
+//! repeat keys.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! One feed: the keys of one shard that one watch still has to send.
 //!
 //! A new feed *scans* the store's key index in pages, for the keys that have changed since its
-//! cursor. From its start, every change also makes a key due. The feed reads a key only when it
-//! sends the key, so the scan needs no snapshot, and a key is never sent in an older state than
-//! before.
+//! cursor. From the moment that the feed opens, every key that changes is also queued for sending
+//! (it becomes *due*). The feed reads a key only when it sends the key, so the scan needs no
+//! snapshot, and a key is never sent in an older state than before.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -47,11 +47,12 @@ pub struct FeedProgress {
     /// The stable watermark, up to which no member waits for more writes. Feeds use this watermark
     /// to drop old entries from the metadata of events.
     pub stable: Arc<Watermark>,
-    /// Like `stable`, but it also takes into account the members that were forgotten automatically
-    /// and may return.
+    /// Like the watermark `stable`, but also held back by the members for which the cluster has
+    /// automatically stopped waiting, because those members may return.
     pub shared: Arc<Watermark>,
-    /// The latest time at which any member found that old data had returned, as with a forgotten
-    /// node (protocol §8); zero if that has never happened.
+    /// The latest time at which any member found that old data had returned to the cluster; zero if
+    /// that has never happened. Old data returns when a node rejoins after the cluster has stopped
+    /// waiting for it (protocol §8).
     pub merge_mark: Timestamp,
     /// The GC horizon, up to which tombstones may have been discarded. Zero while the cluster
     /// merges the old data of a returned node, because that merge can still change old keys.
@@ -210,8 +211,8 @@ impl Feed {
             Phase::Following if knows_all && self.due_keys() == 0 && self.owes_checkpoint => {
                 self.owes_checkpoint = false;
                 batch.batch.checkpoint = Some(FeedCheckpoint {
-                    // Cap the horizon at the current time, because later expiries have not been
-                    // queued yet.
+                    // The horizon promises that all changes up to it have been sent. Cap it at the
+                    // current time, because keys that expire later have not been queued yet.
                     horizon: progress.horizon.min(progress.now),
                     witnesses: progress.witnesses,
                     unreachable: progress.unreachable,

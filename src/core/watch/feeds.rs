@@ -1,9 +1,10 @@
 //! All feeds of one replica, and the readers that poll them.
 //!
-//! The caller reports the replica's progress and a *pulse* every [`PULSE_MS`], and lets the feeds
-//! [catch up](Feeds::catch_up) after each change. It holds each reader's poll until
-//! [`Feeds::is_answer_due`]. A change costs one lookup for each distinct length of a watched
-//! prefix, and one for each feed that follows the key.
+//! The caller has three duties. It reports the replica's progress, and calls [`Feeds::pulse`] every
+//! [`PULSE_MS`]. It calls [`Feeds::catch_up`] after each change to the store. It delays the
+//! response to each reader's poll until [`Feeds::is_answer_due`] returns true. Processing a changed
+//! key takes one lookup for each distinct length of a watched prefix, and one for each feed that
+//! watches the key.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -48,8 +49,8 @@ pub struct FeedLimits {
 /// The reason why no feed was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenError {
-    /// The replica cannot resume from the cursor. The replica would accept a request with the
-    /// initial cursor.
+    /// The replica cannot resume from the cursor. The client can still start the watch from the
+    /// beginning.
     Reset(ResetReason),
     /// The replica serves no shard, or has not built its key index yet.
     NotReady,
@@ -224,8 +225,8 @@ impl Feeds {
         }
     }
 
-    /// Queues `key` to be sent by each feed that watches the key. Skips the feeds whose time has
-    /// not reached `visible_from`.
+    /// Queues `key` to be sent by each feed that watches the key. `visible_from` is the time from
+    /// which readers can see the change. A feed whose current time is earlier is skipped.
     fn note_change(&mut self, key: &Key, visible_from: Timestamp, meter: &WorkMeter) {
         let now = self.now();
         meter.count_scan(8 * self.by_prefix.len());
@@ -244,8 +245,8 @@ impl Feeds {
         }
     }
 
-    /// Opens a feed for the replica's shard. The replica must have admitted the cursor's
-    /// [dependencies](Cursor::dependencies).
+    /// Opens a feed for the replica's shard. The replica must already have checked that the
+    /// cursor's [dependencies](Cursor::dependencies) are met.
     ///
     /// # Errors
     /// [`OpenError`] if no feed was opened.

@@ -1,9 +1,9 @@
 //! The messages between a feed and the node that reads it, which may be another node.
 //!
-//! A *reader* stands for all watches of one HTTP worker that have a feed at one owner. It polls for
-//! them together, so the number of connections between nodes does not grow with the watchers. A
-//! feed sends one update for each time that it is *wanted*, so a slow client holds back only its
-//! own feed.
+//! A *reader* polls one owner on behalf of all watches of one HTTP worker, so the number of
+//! connections between nodes does not grow with the number of watches. A feed sends one update each
+//! time that a poll lists the feed as *wanted*. This flow control means that a slow client delays
+//! only its own feed.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,10 +1,11 @@
-//! Large values that travel beside their writes, from protocol 10 on (ADR 40).
+//! Encodes the large values of a write separately from the rest of the write. This encoding is used
+//! from protocol 10 on (ADR 40).
 //!
-//! The node that first received a value has validated its text. A checksum shows that the text is
-//! unchanged, so the receiver does not parse it again. Between zones the text is compressed. Each
-//! value is compressed alone, so its size reveals nothing about another one. A raw string (the
-//! value of a Redis SET) is not compressed here: the node at which it entered has done so, if at
-//! all.
+//! The node that first received a value has validated its JSON text. A checksum shows that the text
+//! is unchanged, so the receiver does not parse the text again. Values that are sent to another
+//! zone are compressed. Each value is compressed separately, so its compressed size reveals nothing
+//! about another value. A raw string (the value of a Redis SET) is not compressed here, because the
+//! node that received it from the client has already decided whether to compress it.
 
 use std::sync::{Arc, OnceLock};
 
@@ -70,7 +71,7 @@ pub struct DetachedBatch {
 /// links.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SharedCompression {
-    /// The write compressed with DEFLATE, and with Zstandard.
+    /// Two compressed forms of the write: the first uses DEFLATE, and the second Zstandard.
     forms: Arc<[OnceLock<DetachedWrite>; 2]>,
     has_zstd: bool,
 }

@@ -1,5 +1,5 @@
-//! The envelope around every peer call. It names the cluster, the sender and the
-//! intended receiver.
+//! The envelope around every call (an HTTP request from one node to another). It names the cluster,
+//! the sender and the intended receiver.
 //!
 //! Addresses are reused and DNS records go stale, so a message can reach the wrong node. A node
 //! accepts a message only if the envelope names it as the receiver. If both nodes have a cluster
@@ -173,7 +173,8 @@ impl Rejection {
         }
     }
 
-    /// Returns the packet that reports this rejection to the sender, in the oldest version.
+    /// Returns the packet that reports this rejection to the sender. The packet uses the oldest
+    /// protocol version.
     pub fn encode(&self) -> Vec<u8> {
         let fields = [
             &self.sender.cluster,

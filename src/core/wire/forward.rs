@@ -451,14 +451,15 @@ pub enum OwnerError {
     /// The values of the requested keys exceed this number of bytes.
     ValuesTooLarge(usize),
     /// The write needs a higher level (set of write kinds), and the owner cannot raise its level.
-    /// The listed members prevent the raise: the owner has no link to them in a new enough protocol
-    /// version.
+    /// The listed members prevent that: each of them has no link to the owner, or uses a protocol
+    /// version that is too old.
     LevelBlocked(Vec<Address>),
     /// The owner's store is full, and evictions are about to make room.
     Evicting,
-    /// A long span (a slow Redis transaction or script) at the owner blocks the request. With
-    /// `None`, the span blocks the request's own write. With `Some`, the span keeps the owner from
-    /// applying the given missing dependencies. Only from protocol 13 on.
+    /// A long span (a slow Redis transaction or script) at the owner blocks the request. If the
+    /// value is `None`, the span blocks the request's own write. Otherwise the value holds the
+    /// request's missing dependencies, which the owner cannot apply until the span ends. This
+    /// variant requires protocol 13.
     LongSpan(Option<Dependencies>),
 }
 

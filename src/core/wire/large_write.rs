@@ -1,6 +1,7 @@
-//! The response to a [`WriteRequest`](super::WriteRequest): an `Option<DetachedWrite>`, or before
-//! protocol 10 an `Option<Write>`. The message shares the buffer of the write's value, so that
-//! neither encoding nor decoding copies it.
+//! Encodes and decodes the response to a [`WriteRequest`](super::WriteRequest), which fetches a
+//! large write. The response is an `Option<DetachedWrite>`, or an `Option<Write>` before protocol
+//! 10. The message and the write's value share one buffer, so that neither encoding nor decoding
+//! copies the value.
 
 use std::io;
 use std::sync::Arc;

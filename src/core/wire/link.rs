@@ -2,7 +2,8 @@
 //!
 //! A link begins with a [`Hello`] in each direction and the dialling node's [`CONFIRMATION`]. Each
 //! direction then carries [`Frame`]s: a length (four bytes, big-endian), followed by the frame in
-//! postcard format. Frames carry no version, because the hellos have settled it.
+//! postcard format. Frames carry no protocol version, because the two hellos have already
+//! negotiated the version.
 //!
 //! A frame is at most [`FRAME_MAX_BYTES`] long. After any error the receiver must close the
 //! connection, because it can no longer find the start of the next frame.
@@ -60,7 +61,7 @@ pub enum Frame {
     /// The sender's encoded cluster state. This state applies to all later heartbeats on this
     /// connection, and is sent again only when it has changed.
     Table(Bytes),
-    /// The sender's progress, and the timing of the link.
+    /// A heartbeat: the sender's replication progress, and timestamps for measuring the round trip.
     Heartbeat(HeartbeatFrame),
     /// The members from which the sender currently receives messages. This frame is repeated only
     /// when the report has changed.
@@ -77,8 +78,8 @@ pub enum Frame {
     Goodbye,
     /// A client's request or its response. Only from protocol 8 on.
     Forward(ForwardFrame),
-    /// A push whose large values are encoded separately from their writes. Only from protocol 10
-    /// on, like all later frames.
+    /// A push whose large values are encoded separately from their writes. This variant and all
+    /// variants below it require at least protocol 10.
     DetachedPush(DetachedBatch),
     /// The lowest 32 bits of the hashes of evictable keys that clients have just read.
     Reads(Arc<[u32]>),

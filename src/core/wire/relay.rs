@@ -1,7 +1,8 @@
-//! The messages between the Redis ports of nodes with a site (protocol §27), from protocol 11 on.
+//! The messages that the Redis ports (Redis servers) of different nodes exchange, from protocol 11
+//! on. Only nodes that belong to a site send them (protocol §27).
 //!
-//! A request or a response is a head in postcard format, followed by commands or replies in RESP.
-//! It travels in [`Chunk`]s, so that no heartbeat waits behind a large value.
+//! A request or a response is a header in postcard format, followed by commands or replies in RESP.
+//! It is sent in [`Chunk`]s, so that no heartbeat waits behind a large value.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -111,8 +112,9 @@ pub struct QueueReport {
     pub takeovers: BTreeMap<Zone, Takeover>,
 }
 
-/// An operator's permission for one site to serve the job queues of another, unreachable site. If
-/// two permissions concern the same unreachable site, the greater value wins.
+/// An operator's permission for one site to serve the job queues of another, unreachable site. Of
+/// two permissions for the same unreachable site, a merge keeps the one that compares greater,
+/// which is normally the later one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Takeover {
     /// The wall time at which the permission was given. This time is always later than the time of
@@ -134,8 +136,8 @@ impl SiteReport {
     }
 }
 
-/// A message between two Redis ports. Each request ends with a response, `Busy` or `Abandoned`, or
-/// with its connection.
+/// A message between two Redis ports. Each request is answered by a `Response`, `Busy` or
+/// `Abandoned` frame, unless the connection ends first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RelayFrame {
     /// The sender's state.
@@ -161,7 +163,7 @@ pub enum RelayFrame {
     /// sender's site responds with the number of matching subscriptions that it has.
     Publication(Chunk),
     /// A message of a detour, a connection through a third node. Either the sender or the receiver
-    /// is that third node. Only from protocol 12 on, like all later frames.
+    /// is that third node. This variant and all variants below it require at least protocol 12.
     Detour(Box<DetourId>, DetourStep),
     /// Like `Request`, but sent by a home to an owner of the commands' keys. The owner runs the
     /// commands itself.
@@ -245,14 +247,15 @@ pub enum WaiterMessage {
     Leave(TicketId, Key),
     /// The receiver should retry its blocked command, because data may have arrived.
     Wake(TicketId),
-    /// The sender is shutting down. For the given time, the receiver's blocking pops must not
-    /// remove any element.
+    /// The sender is shutting down, and asks the receiver to pause its blocking pops (such as
+    /// BLPOP). They must not remove any element during the pause.
     Hold {
         /// How long the pause lasts from now on. This value replaces the time in any earlier `Hold`
         /// message.
         ms: u16,
     },
-    /// Like `Wait`, for many keys. Only from protocol 13 on, like `Unlist`.
+    /// Registers a blocked command as waiting for many keys at once. This message and `Unlist`
+    /// require protocol 13.
     List {
         /// The ID of the blocked command.
         ticket: TicketId,
@@ -447,7 +450,7 @@ pub struct RelayedClient {
     pub database: u8,
     /// The connection's name; empty if the connection has no name.
     pub name: Vec<u8>,
-    /// True after HELLO 3.
+    /// True if the client has switched to RESP3, by sending HELLO 3.
     pub is_resp3: bool,
     /// The permissions of the client's access token, in postcard format. `None` if the client's
     /// node requires no token.
@@ -473,7 +476,7 @@ pub struct RelayRequest {
 /// the first `answered` commands of the request. The remaining commands have had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayResponse {
-    /// The number of replies. A transaction has one.
+    /// The number of replies. A whole transaction has only one reply.
     pub answered: usize,
     /// The error code and text, if the receiver of the request refused the first unanswered
     /// command.
@@ -496,9 +499,9 @@ pub struct RelayResponse {
 /// while the owner runs a transaction or script on the home's behalf (protocol §29).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Callback {
-    /// Asks for exclusive use of keys that a script accesses without having declared them. The
-    /// response is the [`RelayedHistory`] that the script must see for these keys. The response is
-    /// `None` if the transaction or script must restart.
+    /// Asks for the locks of keys that a script accesses without having declared them. The response
+    /// is the [`RelayedHistory`] that the script must see for these keys. The response is `None` if
+    /// the transaction or script must restart.
     Claim {
         /// The script's SHA-1 hash.
         script: [u8; 20],
@@ -513,7 +516,7 @@ pub enum Callback {
     /// history. The response is `true`.
     Publish(RelayedHistory, Vec<(Bytes, Bytes)>),
     /// Asks whether a client has sent SCRIPT KILL for the running script. The response is a `bool`.
-    /// A home before protocol 13 declines this request.
+    /// A home whose protocol version is below 13 declines this request.
     CheckKill,
 }
 

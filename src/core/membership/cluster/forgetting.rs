@@ -29,7 +29,8 @@ pub struct ForgetDecision {
 }
 
 impl ForgetDecision {
-    /// Returns the largest generation (run ID) of a run that may have started before this decision.
+    /// Returns the largest generation that a run of the member can have if that run started before
+    /// this decision. A generation encodes the start time of its run.
     fn last_generation(self) -> Generation {
         Generation::new(self.decided_at.ms() + CLOCK_MARGIN_MS, u64::MAX)
     }

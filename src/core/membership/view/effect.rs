@@ -15,7 +15,7 @@ use crate::core::sharding::map::MapId;
 pub enum MembershipEvent {
     /// The peer is up for the first time.
     Joined(Address),
-    /// The peer is up again after it was lost.
+    /// The peer is up again after it was down.
     Returned(Address),
     /// The peer has restarted (it has a new generation) without being detected as down.
     Restarted(Address),
@@ -69,15 +69,16 @@ pub enum ForgetBlocker {
     /// No member is down, so there is none to forget. Tombstone collection is waiting for a member
     /// that is up.
     NoMemberDown,
-    /// This node may not forget members automatically. It is on the smaller side of a partition, or
-    /// it is itself removed, forgotten, leaving or still copying its initial data.
+    /// This node may not forget members automatically. Either fewer than half of the members are
+    /// up, or this node is removed, forgotten, leaving, still copying its initial data, or has a
+    /// hung disk.
     Minority,
 }
 
 /// The reason why this node forgets a member (stops waiting for the member's writes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForgetReason {
-    /// An operator requested it.
+    /// An operator has asked to forget the member.
     Operator,
     /// The member has been down for `forget_after_ms`.
     Age,

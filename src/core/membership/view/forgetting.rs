@@ -1,9 +1,11 @@
-//! Decides when to forget a member, that is, to stop waiting for its writes (protocol §8). The
-//! reasons are an operator's request, a long downtime, and too many uncollected tombstones.
+//! Decides when to forget a member, that is, to stop waiting for its writes (protocol §8). A member
+//! is forgotten if an operator requests it, if the member has been down for long, or if its absence
+//! has kept too many tombstones from being collected.
 //!
 //! A node that is forgotten and down is not a member any more. If the two sides of a partition
-//! forgot each other, they might never make contact again. To prevent this, a node probes one
-//! forgotten address in each round. It skips the addresses that an operator has forgotten.
+//! forgot each other, they might never make contact again. To prevent this, a node periodically
+//! tries to connect to the forgotten members, one at a time. It skips the members that were
+//! forgotten at an operator's request.
 
 use std::cmp::Ordering;
 
@@ -20,9 +22,9 @@ use crate::core::membership::cluster::ForgetDecision;
 /// The delay between two nodes' turns to forget a member automatically. The nodes that are up take
 /// turns in address order. The delay lets one node's decision spread before the next node decides.
 ///
-/// If the reason is the tombstone limit, even the first node waits this long. The missing member
-/// may only be restarting, or an earlier decision may not have led to the collection of the
-/// tombstones yet.
+/// If a member is to be forgotten because there are too many tombstones, even the first node waits
+/// this long. The member may only be restarting. Also, another member may just have been forgotten,
+/// in which case the tombstones may be collected soon.
 const FORGET_STAGGER_MS: u64 = 5_000;
 
 impl Membership {
@@ -80,7 +82,8 @@ impl Membership {
         let deadline_ms = after.saturating_add(self.forget_rank() * FORGET_STAGGER_MS);
         let mut overdue = self.down_for(deadline_ms, now);
         // Skip the members that were never seen, because an operator may still be setting them up.
-        // Such a member is forgotten only if there are too many tombstones.
+        // Such a member is forgotten automatically only if its absence keeps too many tombstones
+        // from being collected.
         overdue.retain(|address| self.generation_of(*address) != Generation::UNKNOWN);
         if overdue.is_empty() {
             return Vec::new();

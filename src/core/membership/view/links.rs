@@ -1,12 +1,13 @@
 //! Detects failures from the status of this node's links and from its peers' reports
 //! (protocol §11).
 //!
-//! A member is up if this node hears the member, or hears a peer that hears the member. Reports
-//! contain only first-hand knowledge, so no rumour can keep a dead member up. A member goes down
-//! `suspicion_ms` after the last such evidence, or at once when it says goodbye.
+//! A node *hears* a peer while messages from that peer arrive on their link. A member is up if this
+//! node hears the member, or hears a peer that reports hearing the member. Reports contain only
+//! direct observations, so stale gossip cannot keep a dead member marked as up. A member goes down
+//! `suspicion_ms` after the last such evidence, or at once when it announces its shutdown.
 //!
-//! A change of a link takes effect immediately. Reports take effect at the next tick, because a
-//! starting cluster sends many of them and each evaluation reads them all.
+//! A change in a link's status takes effect immediately. Reports take effect at the next tick,
+//! because a starting cluster sends many reports, and each evaluation reads all of them.
 
 use std::sync::Arc;
 

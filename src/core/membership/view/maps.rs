@@ -1,8 +1,8 @@
 //! Handles requests to change the shard map (protocol §10).
 //!
 //! Any node may create the next map, from the newest map that it knows and the nodes in its view.
-//! It does not coordinate with other nodes. Of two concurrent maps the one with the larger ID wins,
-//! and the other change must be requested again.
+//! It does not coordinate with other nodes. If two nodes create maps concurrently, the map with the
+//! larger ID wins. The operator must then request the losing map's change again.
 
 use super::peer::PeerRecord;
 use super::{Membership, MembershipEffect, MembershipEvent};
@@ -116,8 +116,8 @@ impl Membership {
     }
 
     /// Checks that the data of `slots` can be copied. Each shard of the active map that contains
-    /// any of `slots` needs an owner that is up. A shard is exempt if an operator has forgotten all
-    /// its owners.
+    /// any of `slots` needs an owner that is up. A shard is exempt if an operator has told the
+    /// cluster to stop waiting for all of the shard's owners.
     fn require_owners(&self, slots: &SlotSet) -> Result<(), MapOutcome> {
         let map = self.cluster.active_map();
         let is_up = |owner: &Member| self.is_up(*owner) || self.is_in_view(owner.address());
@@ -137,9 +137,10 @@ impl Membership {
     /// wins over any map that nodes derive from their settings. Returns true if this call confirmed
     /// the map.
     ///
-    /// Nodes that join an existing cluster could form a majority of their own initial map. A
-    /// majority therefore suffices only after this node has finished its search for a running
-    /// cluster. Until then, all nodes of the map must agree.
+    /// New nodes that are meant to join an existing cluster could be a majority of the nodes in
+    /// their own initial map, and must not confirm that map. A majority therefore suffices only
+    /// after this node has finished its search for a running cluster. Until then, all nodes of the
+    /// map must use the map.
     pub(super) fn confirm_initial_map(&mut self) -> bool {
         let map = self.cluster.active_map();
         let Some(confirmed) = map.confirmed() else {

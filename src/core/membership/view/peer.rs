@@ -290,7 +290,9 @@ impl PeerRecord {
         matches!(self.liveness, Liveness::Configured { .. }) && self.contact() == Contact::Absent
     }
 
-    /// Like [`Self::down_since`], but an [unreached](Self::is_unreached) peer counts as down.
+    /// Returns the start of the peer's downtime, like [`Self::down_since`]. Here, a peer also
+    /// counts as down during the grace period after start-up, if an attempt to connect to the peer
+    /// has failed.
     pub(super) fn unreached_since(&self) -> Option<Millis> {
         self.down_since
             .filter(|_| self.is_unreached() || !self.is_awaited())

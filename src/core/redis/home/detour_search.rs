@@ -1,8 +1,9 @@
 //! Decides when a node asks for a *detour* to a peer, a connection through a third node, and
 //! through which third node (protocol §27).
 //!
-//! A failed attempt costs two small frames, and a successful one proves that the peer runs. The
-//! node therefore asks at once, and needs no evidence on which links work.
+//! A failed attempt costs only two small frames, and a successful attempt proves that the peer is
+//! running. The node therefore tries at once, without first finding out which third nodes can reach
+//! the peer.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use crate::core::wire::relay::DetourId;
 
 /// A link must be this old before it is used for a detour (a connection through a third node). The
 /// links of a starting or returning node come up one after another. Without this delay, that node's
-/// peers would open needless detours, and so lower their rank as candidates for the home.
+/// peers would open needless detours. A node that depends on a detour is less likely to be chosen
+/// to run its site's Redis commands.
 pub const CARRIER_AGE_MS: Millis = 2_000;
 
 /// An attempt to open a detour times out after this time plus two round trips through the third

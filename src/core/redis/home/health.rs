@@ -8,14 +8,15 @@ use crate::core::wire::relay::Condition;
 /// A disk counts as slow once a checkpoint (a write to the log) has taken this long.
 const SLOW_DISK_MS: Millis = 1_000;
 
-/// A disk still counts as slow for this long after the last slow checkpoint. Without this delay,
-/// the disk would seem to recover whenever a new background sync starts, because checkpoints do not
-/// wait during the first 2 s of a sync.
+/// A disk still counts as slow for this long after the last slow checkpoint. A checkpoint waits for
+/// a background fsync only after that fsync has run for 2 s. Without this delay, a slow disk would
+/// therefore seem to recover whenever a new fsync starts.
 const SLOW_DISK_HOLD_MS: Millis = 3_000;
 
-/// A node that is not the home delays the report of its recovery by this time. If several nodes
-/// recover together, as after a start or a partition, the home then has been healthy the longest.
-/// The home therefore keeps its role.
+/// After it recovers, a node waits this long before it reports itself as healthy, unless it is the
+/// home (the node that runs the site's Redis commands). The node that has been healthy the longest
+/// becomes the home. The delay therefore lets the current home keep its role when several nodes
+/// recover together, as after a start or a partition.
 const DEFERENCE_MS: Millis = 1_000;
 
 /// Derives a node's [`Condition`] from successive observations of its replica.

@@ -1,5 +1,6 @@
-//! The rules of the role `queue`, under which a site stands in for another only after an operator's
-//! *take-over* (protocol §30).
+//! Failover for job queues, the Redis databases with the role `queue` (protocol §30). A site serves
+//! the queues of an unreachable site only after an operator has allowed it. That permission is
+//! called a *take-over*.
 //!
 //! A take-over is a last-writer-wins register that the nodes of one site share in their reports.
 //! Any of these nodes ends the take-over once that node has a link to the other site, or to a third
@@ -148,8 +149,9 @@ impl Homes {
         self.is_queue_out_of_reach(site, now).then_some(hop)
     }
 
-    /// Returns the earliest active take-over by which another reachable site serves the queues of
-    /// the site `lost`. Also returns the name of the serving site.
+    /// Finds another reachable site that has taken over the job queues of the site `lost`, and
+    /// returns that take-over and the name of that site. If several sites have active take-overs,
+    /// returns the earliest.
     fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
         let others = self.linked().filter(|it| !self.shares(Scope::Site, it.1));
         others

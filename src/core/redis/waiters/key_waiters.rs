@@ -1,7 +1,7 @@
 //! Chooses the blocked commands that a change of one key wakes.
 //!
-//! Pops are woken one after the other, so the longest waiter gets the first element. Readers of a
-//! stream are all woken at once.
+//! Blocked pops, such as BLPOP, are woken one at a time, so the command that has waited longest
+//! gets the first element. Blocked readers of a stream are all woken at once.
 
 use std::collections::VecDeque;
 
@@ -9,9 +9,9 @@ use crate::core::request::RedisType;
 use crate::core::wire::relay::AwaitedParts;
 use crate::core::write::element::StreamId;
 
-/// While a key has spare elements, blocked pops are woken one at a time for this long, which keeps
-/// their order. After that, one pop is woken for each spare element at once. Otherwise the round
-/// trip to a distant client's node would limit the rate of pops.
+/// How long blocked pops are woken strictly one at a time, in order, while their key has unreserved
+/// elements. After this time, as many pops are woken together as the key has unreserved elements.
+/// Otherwise each element would take one round trip to a client's node, which may be distant.
 const ORDER_US: i64 = 100_000;
 
 /// After a pop command is woken, one element is reserved for that command for at most this long.

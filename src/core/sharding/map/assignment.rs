@@ -3,17 +3,18 @@
 //! The assignment has four goals, and pursues each only as far as the earlier ones allow:
 //!
 //! 1. The sizes of the shards differ by at most one.
-//! 2. Each site's nodes are dealt evenly. Those of a site that is too small for all shards go to
-//!    the shards with the fewest sites.
-//! 3. Within each site, the shard with the fewest zones has as many as possible, then the next one,
-//!    and so on. This also maximizes the sum over all shards.
-//! 4. As many nodes as possible keep their shard, and with it most of their data.
+//! 2. Each site's nodes are divided evenly among the shards. If a site has fewer nodes than there
+//!    are shards, its nodes go to the shards that span the fewest sites.
+//! 3. Within each site, the shard that spans the fewest zones gets as many zones as possible, then
+//!    the shard with the next fewest, and so on. This also maximizes the sum of the shards' zone
+//!    counts.
+//! 4. As many nodes as possible keep their shard, and so keep most of their data.
 //!
 //! The first step computes *quotas*: how many nodes of each zone each shard gets. The second step
 //! fills the quotas, first with the nodes that already own the shard.
 //!
-//! A shard's nodes are not balanced among its zones. That would move nodes, and the shard would
-//! survive no more failures of zones.
+//! The assignment does not even out how many of a shard's nodes are in each zone. Doing so would
+//! move nodes without letting the shard survive any more zone failures.
 
 use std::cmp::Reverse;
 
@@ -107,21 +108,25 @@ fn spread_quotas(sites: &[SiteNodes], shards: usize) -> Vec<Vec<usize>> {
     quotas.collect()
 }
 
-/// The goals of the assignment as a flow network.
+/// A minimum-cost flow network whose cheapest flow is the best assignment of nodes to shards. Each
+/// node is one unit of flow from its zone to the sink.
 ///
 /// ```text
 /// zone ─ stay or move ─▶ cell ─▶ distinct ─▶ share ─▶ distinct ─▶ shard ─▶ spare ─▶ sink
 ///                          └──── repeated ────▲ └──────────────────▲ └───────────────▲
 /// ```
 ///
-/// Each pair of a zone and a shard has a *cell*, and each pair of a site and a shard a *share*.
-/// Only one unit of a cell can pass the share's `distinct` vertex. Each further zone of a share
-/// costs one step more than the previous one, and a repeated zone costs most, so a scarce zone goes
-/// to the share with the fewest zones. Scarce sites pass the shard's `distinct` vertex likewise.
+/// There is a *cell* vertex for each pair of a zone and a shard, and a *share* vertex for each pair
+/// of a site and a shard. Only one unit from each cell can pass through the share's `distinct`
+/// vertex. Each further zone in a share costs one step more than the previous zone, and a second
+/// node from the same zone costs the most. A zone with few nodes therefore sends them to the shares
+/// with the fewest zones. The shard's `distinct` vertex spreads the nodes of small sites in the
+/// same way.
 ///
-/// A share takes its even part for free, and at most one more unit. A move costs 1, and a step of
-/// each goal costs more than all later goals together. The capacities into the sink add up to the
-/// number of nodes, which forces even sizes.
+/// A share passes on the site's node count divided by the shard count at no cost, and at most one
+/// more unit at a high cost. Moving a node costs 1, and one step of each goal costs more than all
+/// lower-priority goals together. The capacities into the sink add up to the number of nodes, which
+/// forces the shards to have even sizes.
 struct FlowModel {
     network: Network,
     sink: Vertex,

@@ -102,7 +102,7 @@ impl RecentRejections {
         has_room
     }
 
-    /// The rejections of the last 10 s.
+    /// Returns the rejections that have occurred in the last 10 s.
     pub fn reported(&self, now: Millis) -> BTreeSet<RejectedPeer> {
         let recent = self.0.iter().filter(|(_, last)| last.is_reported(now));
         recent.map(|(peer, _)| peer.clone()).collect_set()

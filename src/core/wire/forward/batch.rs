@@ -115,7 +115,7 @@ pub struct WriteRun {
     /// The dependencies of the first write.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The client's original clock entries, where `metadata` has lowered them to skip unavailable
+    /// The original values of the clock entries that were lowered in `metadata` to skip unavailable
     /// writes. Some kinds of write, such as conditional ones, still wait for the original entries.
     pub waived: Clock,
     /// How long the owner may wait for missing dependencies. `None` selects the owner's default.
@@ -134,14 +134,15 @@ pub struct WriteReceipt {
     /// The key's version tag after a patch or a failed condition. After any other outcome, the tag
     /// can be computed from `id`.
     pub tag: Option<VersionTag>,
-    /// The counter after an increment.
+    /// The counter's new value if the write was an increment, and otherwise `None`.
     pub counter: Option<i128>,
     /// The key's remaining time to live after a patch, in milliseconds. `None` if the key does not
     /// expire.
     pub ttl_ms: Option<u64>,
 }
 
-/// Identifies a state of a key, for `if-unchanged`.
+/// Identifies one version of a key, like an HTTP entity tag. A conditional write (`if-unchanged`)
+/// uses the tag to detect that the key has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionTag {
     /// The timestamp of the key's last write; zero if the key is absent.

@@ -1,10 +1,12 @@
-//! The shapes in which protocols 7 to 9 carry a client's write and its outcome.
+//! The wire formats that protocols 7 to 9 defined for a client's write and its outcome.
 //!
-//! Released nodes read these shapes, so they never change. The types that the rest of the node uses
-//! are converted here, while they are encoded or decoded, and nowhere else. A request for one key
-//! and a batch have different shapes for the same write, and for the same outcome.
+//! Released versions of causet read these formats, so the formats are *frozen*: they never change.
+//! The rest of the node uses other types, which only this module converts, during encoding and
+//! decoding. A single-key request and a batch use different formats for the same write, and for the
+//! same outcome.
 //!
-//! A later protocol only appends variants. Each value has the oldest shape that can hold it.
+//! A later protocol may only append enum variants. Each value is encoded with the oldest variant
+//! that can represent it.
 #![expect(
     missing_docs,
     reason = "each field is documented in the type to which it converts"
@@ -134,8 +136,8 @@ fn freeze_request(request: KvsRequest) -> FrozenRequest {
             };
             (operation, if_unchanged)
         }
-        // Any token marks a malformed request as conditional. Zero will do, because no owner
-        // compares the token of such a request.
+        // The wire format marks a request as conditional by the presence of a token. Zero will do
+        // for a malformed request, because no owner compares that request's token.
         KvsOperation::Invalid {
             key,
             method,

@@ -129,7 +129,7 @@ impl KvsOperation {
         }
     }
 
-    /// Returns the write, if the operation is a valid one.
+    /// Returns the write, or `None` if the operation is a read or is malformed.
     pub fn as_write(&self) -> Option<&ClientWrite> {
         match self {
             Self::Write(write) => Some(write),
@@ -231,8 +231,8 @@ impl WriteConcern {
 pub struct KvsResponse {
     /// The result of the read or write at the owner.
     pub outcome: KeyOutcome,
-    /// The value that a GET has found, the current value after a conflict, or the counter after an
-    /// increment.
+    /// The value to return to the client: the value that a GET has found, the key's current value
+    /// if a conditional write has failed, or the counter's new value after an increment.
     pub value: Option<StoredValue>,
     /// The key's remaining time to live in milliseconds, after a patch that returns no value.
     /// `None` if the key does not expire, and after any other request.

@@ -1,5 +1,5 @@
-//! Limits on how long a request may wait for missing dependencies, and for which of them (contract
-//! §2).
+//! Says how long a request may wait for missing dependencies, and which dependencies it may wait
+//! for (contract §2).
 
 use serde::{Deserialize, Serialize};
 

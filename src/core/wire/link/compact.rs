@@ -1,7 +1,8 @@
-//! The encoding of a push from protocol 11 on.
+//! The compact encoding of a push (a batch of writes), which is used from protocol 11 on.
 //!
 //! All writes of a push have the same writer, and all cells of a write have the same write ID. This
-//! encoding repeats neither, because a write ID is longer than most members of a set.
+//! encoding sends the writer once for each push, and omits the write IDs of cells. That saves much
+//! space, because a write ID is longer than a typical cell, such as a member of a set.
 
 use std::sync::Arc;
 

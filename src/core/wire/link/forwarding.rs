@@ -46,7 +46,8 @@ pub enum ForwardFrame {
     Response(RequestId, Option<Box<ForwardResponse>>),
 }
 
-/// The encoding of a [`ForwardFrame`]. Protocol 11 adds the last variant.
+/// The encoding of a [`ForwardFrame`]. The variant `Operation` exists from protocol 11 on, and
+/// carries the requests that are not for a single key.
 #[derive(Serialize, Deserialize)]
 enum FrameShape<K, R, O> {
     Request(RequestId, KeyRequestShape<K>),

@@ -1,13 +1,15 @@
 //! The compact form in which a link sends a [`Heartbeat`].
 //!
-//! The cluster state and each watermark have one entry for every member. Sent in full between all
-//! pairs, they would make the traffic of an idle cluster grow with the cube of its size. A link
-//! therefore sends the cluster state only when it has changed. A watermark that has the same
-//! timestamp for all members of that state, as it normally does, is sent as that one timestamp.
+//! The cluster state and each watermark have one entry for every member. If every pair of nodes
+//! exchanged them in full, the traffic of an idle cluster would grow with the cube of the cluster's
+//! size. A link therefore sends the cluster state only when it has changed. A watermark that has
+//! the same timestamp for all members of that state, as it normally does, is sent as that one
+//! timestamp.
 //!
-//! The sender's [`Level`] follows the other fields, unless it is the lowest. Protocol 7 lacks this
-//! field, but has no links at a higher level either. From protocol 9 on, a node whose `is_founding`
-//! is set always sends its level, and then that flag.
+//! Two optional fields end the encoding. The first is the sender's [`Level`], which is omitted if
+//! it is the lowest level. Protocol 7 does not know this field, but it is only ever used at the
+//! lowest level. The second is the flag `is_founding`, from protocol 9 on. The flag is sent only if
+//! it is true, and the level is then always sent before it.
 
 use std::sync::Arc;
 
@@ -161,8 +163,9 @@ impl ClusterTable {
             digest: heartbeat.digest,
             merge_mark: heartbeat.merge_mark,
         };
-        // The level and `is_founding` take one byte each. The common prefix omits the flag, and
-        // also omits the level if it is `Plain`.
+        // The level and `is_founding` are the last two bytes. Peers of protocol 7 or 8 get only the
+        // first `common_length` bytes, which exclude `is_founding`, and also exclude the level if
+        // it is `Plain`.
         let progress = encode(&(packed, heartbeat.level, heartbeat.is_founding));
         let common_length = progress.len() - 1 - usize::from(heartbeat.level == Level::Plain);
         EncodedHeartbeat {

@@ -38,7 +38,8 @@ pub enum HelloError {
     Malformed(#[from] WireError),
 }
 
-/// Returns the end of the error message for a peer whose versions `other` are incompatible.
+/// Returns the last part of the error message about an incompatible peer. `other` is the range of
+/// protocol versions that the peer speaks.
 fn own_versions(other: VersionRange) -> String {
     if VersionRange::SUPPORTED.negotiate(other).is_some() {
         "the cluster's level needs a later one; upgrade it".to_owned()
