@@ -1,7 +1,7 @@
 //! Encodes and decodes the response to a [`WriteRequest`](super::WriteRequest), which fetches a
-//! large write. The response is an `Option<DetachedWrite>`, or an `Option<Write>` before protocol
-//! 10. The message and the write's value share one buffer, so that neither encoding nor decoding
-//! copies the value.
+//! large write. From protocol 10 on, the response is an `Option<DetachedWrite>`. Older protocols
+//! use an `Option<Write>`. The message and the write's value share one buffer, so that neither
+//! encoding nor decoding copies the value.
 
 use std::io;
 use std::sync::Arc;
