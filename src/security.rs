@@ -70,8 +70,8 @@ impl Security {
                 let sources = [FileSource::new("--cluster-secret-file", path)];
                 reloader.follow(sources, move |[file]| SecretList::parse(file, !has_tokens))?
             }
-            // Tokens require authenticated peers. Without a secret file, the node makes up a secret
-            // that no other node has, so the node runs alone.
+            // Tokens require authenticated peers. If there is no secret file, the node generates a
+            // random secret that no other node has, so the node runs alone.
             None if has_tokens => Reloaded::fixed(SecretList::unshared()),
             None => Reloaded::fixed(SecretList::plain()),
         };

@@ -1,7 +1,7 @@
 //! Limits the memory of the responses that their receivers have not read yet.
 //!
 //! A response refers to the values that it sends, and keeps them in memory even after the store has
-//! replaced them. Responses that send the same buffer count it once.
+//! replaced them. A buffer that several responses send counts only once against the limit.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,8 +43,8 @@ impl ResponseBudget {
     }
 
     /// Counts `buffers` against the budget until the result is dropped. Returns `None` if they and
-    /// the buffers of other responses together exceed the limit. A response that is alone in the
-    /// budget may have any size.
+    /// the buffers of other responses together exceed the limit. If no other response counts
+    /// against the budget, this one may have any size.
     pub(crate) fn hold<'a>(&self, buffers: impl Iterator<Item = &'a [u8]>) -> Option<Hold> {
         let buffers: Vec<BufferId> = buffers.map(|it| (it.as_ptr().addr(), it.len())).collect();
         let mut usage = self.usage();

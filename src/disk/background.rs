@@ -1,7 +1,8 @@
 //! The thread that syncs the log while the writer thread goes on appending (ADR 55).
 //!
-//! Invariants: jobs run in order, and none runs after one has failed. The writer makes no sync of
-//! its own while a job is left, because Linux reports a failure to only one of two syncs.
+//! Invariants: jobs run in order, and none runs after one has failed. The writer thread never calls
+//! fsync itself while a job is unfinished, because Linux reports a write failure to only one of two
+//! concurrent fsyncs.
 //!
 //! A rotation (the switch to a new log segment) takes several syncs. A sync request that arrives
 //! during a rotation is deferred: when the rotation's next sync ends, the sender is told to ask

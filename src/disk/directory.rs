@@ -80,9 +80,9 @@ fn begin_generation(scanned: ScannedLog, generation: Generation) -> Result<Log, 
     Ok(log)
 }
 
-/// Locks the directory itself. Unlike the lock file, this lock cannot be deleted under a running
-/// node, and it also covers the creation of the first files. Not all file systems can lock a
-/// directory.
+/// Locks the directory itself. This lock adds to the separate lock file: it cannot be deleted under
+/// a running node, and it also covers the creation of the first files. If the file system cannot
+/// lock directories, the call succeeds without a lock.
 fn lock_directory(path: &Path) -> Result<File, DiskError> {
     let lock = File::open(path).map_err(|error| io_error(path, "read the directory", error))?;
     match lock.try_lock() {

@@ -2,9 +2,9 @@
 //! format.
 //!
 //! Format 1 removed a writer from the vector clock once the watermark had passed the writer's
-//! entry. It then kept only the writer's last write ID, for a week. The migration rebuilds the
-//! clock from those IDs and from the write IDs of the stored keys. The types here define the stored
-//! encoding and must not change.
+//! entry. Only the ID of that writer's last write was then kept, for a week. The migration rebuilds
+//! the clock from those IDs and from the write IDs of the stored keys. The types here define the
+//! stored encoding and must not change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,8 +100,9 @@ impl CheckpointV1 {
         let (cluster, losses) = self.cluster.zip(self.losses)?;
         let ranges = self.report.ranges.into_iter();
         let range_states: Vec<RangeState> = ranges.map(|it| it.migrate(&losses, store)).collect();
-        // Format 1 did not record which tombstones were collected, so assume that any write up to
-        // the GC horizon may have been a collected tombstone.
+        // Format 1 did not record which tombstones were garbage-collected. Assume that any write up
+        // to the GC horizon, the newest timestamp that collection may have reached, was a collected
+        // tombstone.
         for range_state in &range_states {
             let entries = range_state.coverage.clock.recent().iter();
             let horizon = range_state.gc_horizon.highest();

@@ -107,8 +107,8 @@ impl FormatFile {
         Level::from_number((self.format + 1 - PLAIN_FORMAT).into()).unwrap_or_default()
     }
 
-    /// Gives the directory the format of `level`. Call this before writing any record of that
-    /// level.
+    /// Raises the format number in the file to the one for `level` (the set of write kinds in use),
+    /// if the number is lower. Call this before writing any record of that level.
     pub(super) fn raise(&mut self, path: &Path, level: Level) -> io::Result<()> {
         if level > self.level() {
             let format = PLAIN_FORMAT + u32::from(level.number()) - 1;

@@ -1,7 +1,8 @@
 //! Appends to the write-ahead log, which is stored as numbered segment files.
 //!
-//! Later records override earlier ones. Each checkpoint holds new changes, plus complete copies of
-//! a few slots. The log deletes a segment once later segments hold a complete copy of every slot.
+//! Later records override earlier ones. Each checkpoint record holds new changes. For compaction,
+//! it also holds complete copies of a few slots (fixed parts of the key space). The log deletes a
+//! segment once later segments hold a complete copy of every slot.
 //!
 //! An open file accepts writes and syncs even after it has been deleted. A record therefore counts
 //! as written only once [`Log::commit`] has seen that the directory still holds the whole log.
@@ -31,17 +32,17 @@ use crate::core::store::{LogUsage, SegmentUsage};
 /// The lower and upper limits of a segment's target size. Within these limits, the target is one
 /// sixteenth of the size of the whole log.
 const SEGMENT_BYTES: (u64, u64) = (1 << 20, 64 << 20);
-/// A segment's target size grows by this many bytes for each entry in the vector clock's stable
-/// part, which lists the ended writers. Every segment repeats the clock entries of these writers,
-/// at about 27 bytes each. The larger target keeps those entries a small share of the segment.
+/// A segment's target size grows by this many bytes for each vector clock entry of an ended writer,
+/// such as an earlier run of a node. Every segment repeats these entries, at about 27 bytes each.
+/// The larger target keeps them a small fraction of the segment.
 const BYTES_PER_STABLE_ENTRY: u64 = 256;
-/// A process starts a segment of its own only while the log has fewer segments than this. Otherwise
-/// the process appends to the last segment, so that a crash loop does not fill the directory with
-/// small files.
+/// At startup, the node begins a new segment only if the log needs fewer segments than this.
+/// Otherwise the node appends to the last segment, so that a crash loop does not fill the directory
+/// with small files.
 const SEGMENTS_PER_RUN_MAX: usize = 8;
-/// Every commit checks the current segment. A commit also checks the older segments and the free
-/// space if the commit syncs, if its record is large, or if this time has passed since the last
-/// such check.
+/// Every commit checks that the current segment's file is intact. A commit also checks the older
+/// segments and measures the free space in three cases: the commit syncs, its record is large, or
+/// this time has passed since the last such check.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 const LARGE_RECORD_BYTES: u64 = 64 << 10;
 /// The encoding buffer is kept for the next record only up to this size, in bytes.
@@ -53,7 +54,8 @@ pub(super) struct Log {
     directory: PathBuf,
     /// The open directory, so that syncing it needs no new file descriptor.
     directory_file: Arc<File>,
-    /// The `log-end` file; `None` while the disk has no room to create it.
+    /// The `log-end` file, which records how far the log has been synced. `None` while the disk has
+    /// no room to create the file.
     end_file: Option<Arc<File>>,
     /// The thread that syncs the log, or `None` until the first background sync is requested. Once
     /// the thread exists, it also does the syncs for the switch to a new segment.
@@ -63,8 +65,8 @@ pub(super) struct Log {
     current: OpenSegment,
     /// For each slot, the number of the latest segment that holds a complete copy of that slot.
     rewritten_in: Vec<u64>,
-    /// The largest number of clock entries for ended writers in any record written since the node
-    /// started.
+    /// The most vector clock entries of ended writers (such as earlier runs of nodes) that any one
+    /// record has held since the node started. The segments' target size grows with it.
     stable_entries: u64,
     space: Space,
     checked_at: Instant,
@@ -113,7 +115,8 @@ impl Log {
     pub(super) fn oldest_slot(&self) -> Slot {
         let oldest = self.oldest_needed();
         let is_oldest = |slot: Slot| self.rewritten_in[usize::from(slot % SLOTS)] == oldest;
-        // The oldest slots may wrap around from the last slot to the first.
+        // The least recently rewritten slots form a range that may wrap around from the last slot
+        // to slot 0. Find the start of that range.
         let starts_run = |slot: &Slot| is_oldest(*slot) && !is_oldest(slot + SLOTS - 1);
         (0..SLOTS).find(starts_run).unwrap_or(0)
     }
@@ -145,8 +148,8 @@ impl Log {
 
     /// Describes the finished segments, so that the store can plan their compaction.
     pub(super) fn usage(&self) -> LogUsage {
-        // Deleting a segment does not free its clock entries, because the next segment repeats
-        // those entries.
+        // Subtract an estimate for the vector clock entries that every segment repeats. Compaction
+        // cannot free those bytes.
         let repeated = self.stable_entries * BYTES_PER_STABLE_ENTRY / 4;
         let describe = |segment: &Segment| SegmentUsage {
             bytes: segment.bytes.saturating_sub(repeated),
@@ -242,8 +245,8 @@ impl Log {
         }
     }
 
-    /// Checks that the current segment is still in the directory. With `all`, also checks the other
-    /// files that a restart needs.
+    /// Checks that the current segment is still in the directory. If `all` is true, also checks the
+    /// other files that a restart needs.
     fn check_files(&mut self, all: bool) -> Result<(), WriteError> {
         let is_intact = self.current.is_intact();
         require(&self.current.segment.path, is_intact)?;
@@ -298,8 +301,9 @@ impl Log {
         run_all(self.switch_to(next)?)
     }
 
-    /// Starts a new segment and leaves the syncs to the sync thread. Does nothing while an earlier
-    /// rotation is unfinished. Returns false if the caller must rotate on its own thread instead.
+    /// Starts a new segment (a rotation), and leaves the syncs to the sync thread. Does nothing
+    /// while an earlier rotation is unfinished. Returns false if the caller must rotate on its own
+    /// thread instead.
     fn rotate_in_background(&mut self) -> io::Result<bool> {
         if self
             .syncer

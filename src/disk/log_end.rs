@@ -1,10 +1,10 @@
-//! The `log-end` file, which says how far the log reaches at least.
+//! The `log-end` file, which records a position up to which the log has been synced.
 //!
-//! The segments prove that no older segment is missing, but no segment points to a newer segment.
-//! The position in this file is a lower bound, and is written only after the log has been synced up
-//! to that position. A stale or missing file therefore never makes an intact directory look
-//! damaged. A release of causet that does not know the file can use the directory between two runs
-//! of newer releases.
+//! Recovery needs the file to notice that the newest segments are missing. Each segment names the
+//! oldest segment that is still needed, but no segment points to a newer one. The position in this
+//! file is a lower bound, and is written only after the log has been synced up to that position. A
+//! stale or missing file therefore never makes an intact directory look damaged. A release of
+//! causet that does not know the file can use the directory between two runs of newer releases.
 
 use std::fs::{self, File};
 use std::io;
@@ -24,7 +24,8 @@ pub(super) struct LogEnd {
 }
 
 impl LogEnd {
-    /// Returns `None` if the directory has no such file, or if its creation was interrupted.
+    /// Reads the position from the `log-end` file. Returns `None` if the file does not exist, or if
+    /// its creation was interrupted.
     pub(super) fn read(directory: &Path) -> io::Result<Option<Self>> {
         match fs::read(directory.join(FILE_NAME)) {
             Ok(bytes) => Ok(Self::parse(&String::from_utf8_lossy(&bytes))),

@@ -1,5 +1,6 @@
-//! The stored form of a node's reports of lost writes and dropped deletes. Format 5 adds these
-//! reports to a checkpoint.
+//! The stored form of a node's reports of data loss: writes that were lost, and tombstones that
+//! were dropped although an absent member may need them. Checkpoints hold these reports from format
+//! 5 of the data directory on.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,9 +18,9 @@ pub(super) struct LossRecord {
     /// The reports of lost writes. `None` if unchanged since the previous checkpoint of the
     /// segment.
     lost: Option<Vec<LostWriteReport>>,
-    /// The stable parts (the entries of ended writers) of the clocks in `lost`. A stable part is
-    /// omitted if the node knows only that part's ID. The node needs the entries to notice that
-    /// lost writes are back.
+    /// The stable parts of the vector clocks in `lost`. A stable part holds the entries of ended
+    /// writers, and a stored clock refers to it only by an ID. The node needs the entries to notice
+    /// that lost writes have reappeared. A part is omitted if the node knows only its ID.
     stable_clocks: Vec<Arc<Clock>>,
 }
 

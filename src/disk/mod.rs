@@ -92,7 +92,7 @@ pub trait Disk: fmt::Debug {
 /// [`into_local`](RecoveredState::into_local) converts it for the actors' thread.
 #[derive(Debug)]
 pub struct RecoveredState<D = Rc<dyn Disk>> {
-    /// The disk to which the node persists from now on.
+    /// The disk to which the node persists its further changes.
     pub disk: D,
     /// The directory's random ID. Only copies of the directory have the same ID.
     pub directory_id: String,

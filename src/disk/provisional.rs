@@ -1,8 +1,8 @@
-//! A segment that takes records before the previous one is synced (ADR 55).
+//! Lets the log append to a new segment before the previous segment is synced (ADR 55).
 //!
 //! Only the last segment of the log may have an unsynced end. A new segment therefore has a
-//! *provisional* name until the previous segment is synced. That name states the length of the
-//! previous segment.
+//! *provisional* name until the previous segment is synced. That name includes the length of the
+//! previous segment, so that recovery can tell whether the previous segment is complete.
 
 use std::fs::{self, File};
 use std::io;

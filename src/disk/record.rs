@@ -38,7 +38,8 @@ pub(super) enum Record {
     },
     /// Changed keys, and the replica's state after these changes.
     Checkpoint(CheckpointRecord),
-    /// A checkpoint with the node's reports of lost writes and dropped deletes. Since format 5.
+    /// A checkpoint that also holds the node's reports of data loss. Only directories of format 5
+    /// or later have such records.
     CheckpointWithLosses(CheckpointRecord, LossRecord),
 }
 

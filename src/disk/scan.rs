@@ -29,7 +29,8 @@ pub(super) struct ScannedLog {
     pub(super) segments: Vec<Segment>,
     /// For each slot, the number of the latest segment that holds a complete copy of that slot.
     pub(super) rewritten_in: Vec<u64>,
-    /// The last records of the last segment. No header proves that they were synced.
+    /// The bytes at the end of the last segment that may not have been synced. They start at the
+    /// synced offset in the last record's header.
     pub(super) unsynced_tail: Vec<u8>,
     /// A file that follows the last segment and was left half-created.
     pub(super) abandoned: Option<PathBuf>,
@@ -59,8 +60,8 @@ pub(super) fn scan(
                 mark_rewritten(&mut scanned.rewritten_in, complete, number);
                 superseded = superseded_stack.pop().unwrap_or_default();
             }
-            // Only the last `SegmentStart` counts, because earlier ones may name segments that have
-            // been deleted since.
+            // Keep only the value of the last `SegmentStart`, because earlier ones may name
+            // segments that have been deleted since.
             if let Record::SegmentStart { first } = record {
                 oldest_needed = Some(first);
             }
@@ -117,8 +118,8 @@ struct SegmentFiles<'a> {
     numbers: Vec<u64>,
     total_bytes: u64,
     end: Option<LogEnd>,
-    /// The contents of the last segment. It is read only once, because pages that never reached the
-    /// disk may leave the cache between two reads.
+    /// The contents of the last segment. The file is read only once, because two reads could
+    /// differ: after a failed sync, the kernel may evict pages that never reached the disk.
     last: Vec<u8>,
 }
 

@@ -1,4 +1,5 @@
-//! The segment files of the log: their names, their writing, and checks that they are still intact.
+//! The segment files of the write-ahead log: names them, writes them, and checks that they are
+//! still intact.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
@@ -182,8 +183,9 @@ impl OpenSegment {
     }
 }
 
-/// Drops a file's clean pages from the cache. A page whose write has failed may carry a stale
-/// mapping to its disk block. Overwriting the page would not correct that mapping.
+/// Drops a file's clean pages from the kernel's page cache, before the file is rewritten. A page
+/// whose write-back has failed may carry a stale mapping to its disk block, and overwriting the
+/// cached page would not correct that mapping.
 fn drop_clean_pages(file: &File) {
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);

@@ -84,9 +84,9 @@ pub(super) struct Space {
     directory: PathBuf,
     sizes: Sizes,
     reserve: Option<File>,
-    /// The bytes that the reserve holds.
+    /// The current size of the preallocated reserve file, in bytes.
     reserved: u64,
-    /// The bytes that the reserve should hold.
+    /// The size that the reserve file should have, in bytes.
     target: u64,
     /// True if the reserve's file could not be created for lack of an inode.
     lacks_inode: bool,
@@ -118,8 +118,9 @@ impl Space {
             self.sizes = Sizes::of(&self.directory);
         }
         self.lacks_inode = self.create_reserve().is_err_and(|it| is_out_of_space(&it));
-        // Any other error means that the file system cannot preallocate. The log then works without
-        // a reserve, and relies on its margin of free space.
+        // If the reserve file cannot grow for lack of space, count the disk as full. Any other
+        // error means that the file system cannot preallocate. The log then works without a
+        // reserve, and relies on its margin of free space.
         if self.grow_reserve().is_err_and(|it| is_out_of_space(&it)) {
             self.sizes.free = 0;
         }
@@ -155,8 +156,8 @@ impl Space {
         }
     }
 
-    /// Frees one step of the reserve after a write has failed. Returns false if the reserve is
-    /// empty.
+    /// Shrinks the reserve file by [`STEP_BYTES`] to make room for a write that has failed. Returns
+    /// false if the reserve is empty.
     pub(super) fn release_step(&mut self) -> bool {
         let had_blocks = self.reserved > 0;
         if had_blocks {
@@ -197,7 +198,8 @@ impl Space {
         }
     }
 
-    /// Returns the bytes that compaction may write. An eighth of the reserve is kept for deletes.
+    /// Returns the bytes that compaction may write: the free space and the preallocated reserve
+    /// file, except an eighth of the reserve's target size, which is kept for deletes.
     pub(super) fn room_for_compaction(&self) -> u64 {
         self.above(self.target / 8)
     }

@@ -145,7 +145,8 @@ struct LogWriter {
     format_file: FormatFile,
     path: PathBuf,
     generation: Generation,
-    /// The number of a segment, and the encoder for its checkpoints.
+    /// The number of the segment that was last appended to, and the encoder for that segment's
+    /// checkpoints. Each segment gets a new encoder.
     encoder: (u64, CheckpointEncoder),
     failure: Arc<FailureReport>,
     flags: Arc<Flags>,
@@ -167,7 +168,8 @@ impl LogWriter {
 
     /// Persists a batch. Returns true if compaction should not wait for further writes.
     fn persist(&mut self, batch: PersistBatch) -> Result<bool, WriteError> {
-        // Older segments get deleted, so a checkpoint must not refer back to them.
+        // Reset the encoder for each new segment. The encoder omits data that earlier checkpoints
+        // hold, but the checkpoints of older segments will be deleted.
         if self.encoder.0 != self.log.current_segment() {
             self.encoder = (self.log.current_segment(), CheckpointEncoder::default());
         }
@@ -201,10 +203,11 @@ impl LogWriter {
     fn finish(&mut self) -> Result<(), WriteError> {
         self.log.commit(true)?;
         self.log.record_end()?;
-        // This record's header states that all earlier records were synced. Recovery can then
-        // report corruption in those records, and does not mistake the corruption for a torn write.
+        // Append one more record, because its header states that all earlier records were synced.
+        // Recovery can then report corruption in those records, and does not mistake the corruption
+        // for a torn write.
         match self.log.append(&Record::Generation(self.generation)) {
-            // All data is safe without this record.
+            // A full disk is no error here, because all data has already been synced.
             Err(error) if is_out_of_space(&error) => return Ok(()),
             appended => appended?,
         }

@@ -4,8 +4,9 @@
 //! once, at the node that the client has contacted: the owner of a key trusts a forwarded request
 //! because the request comes from a peer.
 //!
-//! The checks run in this order: the channel, the token, the token's grants. A request that matches
-//! no route must pass the first two checks before it gets its 404 or 405.
+//! The checks run in this order: the kind of connection (plain HTTP, client TLS or peer TLS), the
+//! validity of the bearer token, and the token's grants. A request that matches no route must pass
+//! the first two checks before it gets its 404 or 405.
 
 use std::sync::Arc;
 
@@ -24,7 +25,8 @@ use crate::security::tokens::{self, Grants, Token, TokenCache, Tokens};
 enum Rule {
     /// Anybody may use the route, even without HTTPS.
     Open,
-    /// HTTPS if the node requires it, but no token. The response is the same on every node.
+    /// The sender needs no token, but must use HTTPS if the node requires HTTPS. This rule is for
+    /// static files, which are the same on every node.
     Static,
     /// The sender is a node of this cluster.
     Peers,
@@ -45,8 +47,8 @@ enum Right {
     ReadSome,
     /// Writing at least one key. The handler checks each key that the body names.
     WriteSome,
-    /// Reading the cluster's level, which a monitor grant or any write grant allows. A client that
-    /// writes must know the level, to avoid writes that would raise the level.
+    /// Reading the cluster's level (the set of write kinds in use). A monitor grant or any write
+    /// grant allows this, because a writing client must know the level to avoid raising it.
     ReadLevel,
     Monitor,
     Admin,
@@ -105,7 +107,8 @@ impl Caller {
         }
     }
 
-    /// Returns the same caller with the grants of the present tokens file.
+    /// Looks the caller's token up again in the current tokens file, and returns the caller with
+    /// its current grants. A caller whose token was revoked becomes `Anonymous`.
     pub(super) fn refreshed(&self, security: &Security) -> Self {
         let (Self::Token(token), Some(tokens)) = (self, &security.tokens) else {
             return self.clone();
@@ -181,7 +184,7 @@ impl Right {
             Self::ReadKey => grants.may_read("") || grants.may_read(&key()),
             Self::WriteKey => grants.may_write("") || grants.may_write(&key()),
             Self::List => {
-                // A malformed query counts as a list of all keys.
+                // A malformed query has no usable prefix, so it needs a grant for all keys.
                 let mut parameters = target::parameters(request.query_string()).unwrap_or_default();
                 grants.may_read(&parameters.remove(target::PREFIX).unwrap_or_default())
             }
@@ -207,7 +210,7 @@ impl Right {
     }
 }
 
-/// Returns the entry for the request's bearer token (RFC 6750, section 2.1).
+/// Returns the tokens file's entry for the request's bearer token (RFC 6750, section 2.1).
 fn authenticate(request: &HttpRequest, tokens: &Arc<Tokens>) -> Result<Arc<Token>, AccessRefusal> {
     let presented = bearer_token(request.headers()).map_err(AccessRefusal::Unauthenticated)?;
     let token = match request.conn_data::<TokenCache>() {

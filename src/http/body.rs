@@ -16,8 +16,8 @@ use crate::budget::Reservation;
 use crate::transport::http::declared_length;
 
 /// The buffer grows to the body's declared length once `1 / PRESIZE_FACTOR` of the body has
-/// arrived. Growing in many steps would copy the body repeatedly. Growing at once would let a
-/// client take memory with a `Content-Length` header alone.
+/// arrived. Growing in many steps would copy the body repeatedly. Allocating the whole length at
+/// the start would let a client take memory with a `Content-Length` header alone.
 const PRESIZE_FACTOR: usize = 8;
 
 /// The limits for reading one body.
@@ -67,7 +67,7 @@ async fn collect(
     let limit_bytes = limits.bytes;
     let mut first_wait = None;
     let mut next_chunk = async || {
-        // Most bodies have arrived with their head, and need no timer.
+        // Try without a timer first, because most bodies arrive together with the headers.
         if let Some(chunk) = payload.next().now_or_never() {
             return Ok(chunk);
         }

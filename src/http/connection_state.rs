@@ -29,8 +29,8 @@ pub(crate) struct ConnectionState(Rc<Shared>);
 struct Shared {
     channel: Channel,
     phase: Cell<(Phase, Instant)>,
-    /// Set once the client may stop reading its response without a timeout. The permit limits the
-    /// number of such connections.
+    /// Present if the client may pause reading its response without a timeout, as during a watch or
+    /// an export. The permit limits the number of such connections.
     pause_permit: OnceCell<Rc<OwnedSemaphorePermit>>,
 }
 
@@ -41,8 +41,8 @@ pub(crate) enum Phase {
     Idle,
     /// Part of a request head has arrived.
     Head,
-    /// The headers have arrived, followed by a body that the headers do not declare. The connection
-    /// stops reading, because actix-web would parse that body as the next request.
+    /// A body follows headers that have neither `Content-Length` nor `Transfer-Encoding`. The
+    /// connection stops reading, because actix-web would parse that body as the next request.
     BodyWithoutLength,
     /// A handler is running. The connection sets no deadline, because the code that reads the body
     /// has its own limits.
@@ -96,8 +96,8 @@ impl ConnectionState {
         self.enter(Phase::Draining { remaining });
     }
 
-    /// Lowers the number of bytes that may still be discarded, without extending the deadline for
-    /// discarding them.
+    /// Sets how many more bytes of a rejected request's body the server will read and discard.
+    /// Unlike [`Self::drain`], does not restart the timeout.
     pub(crate) fn continue_draining(&self, remaining: usize) {
         let since = self.phase_began();
         self.0.phase.set((Phase::Draining { remaining }, since));
@@ -121,8 +121,8 @@ impl ConnectionState {
         }
     }
 
-    /// Records that the server wrote response bytes, and restarts the current timeout. The client
-    /// cannot continue before it has the response.
+    /// Records that the server wrote response bytes, and restarts the current timeout. The time
+    /// spent on sending a response thus does not count against the client.
     pub(crate) fn record_write(&self) {
         self.enter(self.phase());
     }

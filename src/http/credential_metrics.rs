@@ -1,4 +1,4 @@
-//! The gauges that describe a node's credentials.
+//! The Prometheus gauges that describe a node's cluster secrets, certificate and tokens file.
 
 use crate::metrics::{Metrics, as_gauge};
 use crate::security::Security;

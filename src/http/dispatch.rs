@@ -1,7 +1,7 @@
 //! The route table, which gives each [`Route`] its handler.
 //!
 //! The table matches the raw path. actix-web's router is not used, because it matches the
-//! percent-decoded path, and the contract's paths are literal: `/%76iew` is not `/view`.
+//! percent-decoded path, and the API's paths must match literally: `/%76iew` is not `/view`.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -102,7 +102,8 @@ fn handler(route: Route) -> RouteService {
     }
 }
 
-/// Returns the handler for all other methods on the path that `routes` share.
+/// Returns the handler that rejects unsupported methods, normally with 405. All of `routes` have
+/// the same path, and their methods are the supported ones.
 fn wrong_method(routes: &[Route]) -> RouteService {
     let methods = routes.iter().flat_map(|route| route.methods());
     let methods: Vec<&str> = methods.map(Method::as_str).collect();
@@ -144,7 +145,8 @@ impl Guard {
     }
 }
 
-/// A parsed [`Route::pattern`]. Each variant holds the part before the parameter.
+/// A parsed [`Route::pattern`]. Each variant holds the literal text of the path, up to the
+/// `{parameter}` if there is one.
 enum PathPattern {
     Exact(String),
     /// A path that ends with a key. The key cannot be empty.

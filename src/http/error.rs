@@ -56,10 +56,10 @@ pub(super) enum ApiError {
     /// The token lacks a grant for a key in a batch. The text names the entry.
     EntryNotGranted(String),
     MalformedCursor(#[from] MalformedCursor),
-    /// The body has no valid node address. Holds an explanation only if the body is not a JSON
+    /// The body has no valid node address. The explanation is `Some` only if the body is not a JSON
     /// object.
     MalformedAddress(Option<String>),
-    /// The body has no valid shard count. Holds an explanation only if the body is not a JSON
+    /// The body has no valid shard count. The explanation is `Some` only if the body is not a JSON
     /// object.
     MalformedShardCount(Option<String>),
     MalformedForget,
@@ -67,16 +67,18 @@ pub(super) enum ApiError {
     MalformedLevel,
     LevelNotLowered,
     MalformedPeerMessage(String),
-    /// The store has no room for an evictable key. It may still have room for other keys.
+    /// The store has no room for a key that is configured as evictable (a cache entry). It may
+    /// still have room for other keys.
     NoRoomForEvictable,
     /// The replica is starting; the text says what it is waiting for. Only `/ready` may use this
     /// variant, because clients take a `"detail"` in a 503 to mean that their write may have been
     /// applied.
     CannotStart(String),
-    /// The replica serves, but has not caught up since its start. Only `/ready?caught-up` uses
-    /// this.
+    /// The replica serves clients, but has not yet caught up with its peers' writes since it
+    /// started. Only `/ready?caught-up` returns this error.
     CatchingUp(Option<String>),
-    /// The replica serves, but is cut off from its peers. Only `/ready?linked` uses this.
+    /// The replica serves clients, but is cut off from its peers. Only `/ready?linked` returns this
+    /// error.
     CutOff,
     Service(#[from] ServiceError),
 }
@@ -403,7 +405,8 @@ fn invalid_request_text(error: &InvalidRequest) -> &'static str {
 }
 
 impl ErrorBody {
-    /// Returns the status and body that a single request would get for `error`.
+    /// Returns the status and JSON body for `error`. A batch uses them to report a failed entry in
+    /// the same form as a failed request for one key.
     pub(super) fn of(error: ServiceError) -> (StatusCode, Self) {
         let (status, text) = service_status_and_text(&error);
         let mut body = Self {

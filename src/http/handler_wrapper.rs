@@ -65,7 +65,7 @@ impl<H: Handler> BoxedHandler for H {
     }
 }
 
-/// Answers the requests of one entry of the route table.
+/// A handler together with the steps that run around it, as the route table stores it.
 pub(super) type RouteService = Rc<
     dyn Fn(
         ServiceRequest,
@@ -78,7 +78,7 @@ pub(super) type RouteService = Rc<
 pub(super) enum BodyKind {
     /// JSON from a client or operator.
     Client,
-    /// A heartbeat, push or repair request from a peer.
+    /// A peer's own request, such as a repair request or a poll for watched changes.
     Peer,
     /// A client's request that a peer has forwarded. It counts against the memory budget for client
     /// requests, because its body stays in memory for as long as the client waits.
@@ -87,7 +87,7 @@ pub(super) enum BodyKind {
     Ignored,
 }
 
-/// The settings for the requests of one handler.
+/// Runs the common steps around one handler: authorization, reading the body, and metrics.
 #[derive(Debug)]
 pub(super) struct HandlerWrapper {
     /// `None` if the handler answers requests with an unknown path or method.

@@ -1,9 +1,9 @@
 //! Splits a JSON request body into its fields, without parsing or copying their values.
 //!
-//! The visitor is written by hand because a derived `Deserialize` cannot follow contract §2. It
-//! would accept an array in place of the object, treat `"value": null` as a missing field, and
-//! discard the names of unknown fields. Those names are needed to warn about a misspelled
-//! `causal-metadata`.
+//! The visitor is written by hand because a derived `Deserialize` cannot follow the API's rules
+//! (contract §2). A derived one would accept an array in place of the object, treat `"value": null`
+//! as a missing field, and discard the names of unknown fields. Those names are needed to warn
+//! about a misspelled `causal-metadata`.
 
 mod diagnosis;
 
@@ -111,8 +111,8 @@ impl<'de> Visitor<'de> for ItemsVisitor {
     }
 }
 
-/// Splits a JSON object into its fields, in order and with any repeated names. Fails at the first
-/// field beyond `max`.
+/// Splits a JSON object into its fields, in order. Fields with the same name are all kept. Fails at
+/// the first field beyond `max`.
 pub(super) fn pairs(
     object: &RawValue,
     max: usize,

@@ -16,7 +16,7 @@
 //! | `response`, `error` | building responses; every error's status and JSON body |
 //! | `body`, `shedding` | limits of size, time and memory; refusals under overload |
 //! | `state`, `connection_state` | the state of a node, a thread and a connection |
-//! | `series`, `credential_metrics` | the request metrics that start at 0; those of credentials |
+//! | `series`, `credential_metrics` | initializing request metrics; gauges about credentials |
 
 mod access;
 mod audit;

@@ -1,6 +1,7 @@
 //! `If-Match` and `If-None-Match` on a write (RFC 9110, section 13.1).
 //!
-//! Values have no entity tags, so a list of tags never matches. Only `*` depends on the key.
+//! Stored values have no entity tags (ETags), so a header that lists tags never matches. Only the
+//! wildcard `*` depends on the key: it matches if the key exists.
 
 use actix_web::http::Method;
 use actix_web::http::header::{HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH};

@@ -149,8 +149,9 @@ impl Request<'_> {
         preference(self.http.headers(), "replicas")?.try_into().ok()
     }
 
-    /// Combines `metadata` with the request's `Prefer` options: how long to wait and, with
-    /// `available`, which unreachable dependencies to skip.
+    /// Builds a request's context from the client's causal `metadata` and its `Prefer` header. The
+    /// header says how long to wait for dependencies. If the header has `available`, the context
+    /// also says which unreachable dependencies to skip.
     pub(super) async fn context(&self, metadata: Metadata) -> Result<RequestContext, ServiceError> {
         let mut waiver = None;
         if self.prefers_available() {
@@ -164,7 +165,8 @@ impl Request<'_> {
         })
     }
 
-    /// True if the `Prefer` header has `available`.
+    /// True if the `Prefer` header has `available`, by which the client asks to be served even if
+    /// some of its dependencies are unreachable.
     pub(super) fn prefers_available(&self) -> bool {
         preferences(self.http.headers()).any(|it| it.eq_ignore_ascii_case("available"))
     }
@@ -223,8 +225,8 @@ fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
 
 pub(super) const METADATA_MEMBER: &str = "causal-metadata";
 
-/// An unknown name counts as a typo of a known name if the two differ by at most one edit per this
-/// many characters.
+/// An unknown field name counts as a typo of a known name if their edit distance is at most the
+/// known name's length divided by this number.
 const CHARS_PER_TYPO: usize = 6;
 
 /// The fields of a `/kvs` request body, as unparsed JSON text. A missing field is `None`.

@@ -25,13 +25,13 @@ pub enum Route {
     BatchGet,
     /// Writes many keys.
     BatchWrite,
-    /// Follows the changes of keys.
+    /// Streams the changes to keys as server-sent events.
     Watch,
     /// Returns the number of keys and bytes for each key prefix.
     Usage,
     /// Lists the nodes that are up.
     ReadView,
-    /// Adds a node to the view.
+    /// Adds a node to the view (the list of nodes that are up).
     AddToView,
     /// Removes a node from the view, or makes the cluster stop waiting for that node ("forget").
     RemoveFromView,
@@ -39,7 +39,7 @@ pub enum Route {
     ReadLevel,
     /// Raises the level, which enables further kinds of write.
     RaiseLevel,
-    /// Dismisses the reports of lost data and dropped deletes at all members.
+    /// Makes all members dismiss their reports of data loss.
     DismissLosses,
     /// The liveness probe.
     Health,
@@ -72,7 +72,7 @@ pub enum Route {
     Status,
     /// Returns the commands and clients of this node's Redis port.
     Redis,
-    /// Lets this node's Redis site take over the queues of a lost site.
+    /// Lets this node's site (its group of nodes) take over the Redis queues of a failed site.
     TakeOver,
     /// Returns the console's page, if the request accepts HTML.
     Console,
@@ -128,7 +128,7 @@ impl Route {
         Self::OpenApi,
     ];
 
-    /// Returns the route's path, which may end with a `{parameter}`, which stands for one segment.
+    /// Returns the route's path. A `{parameter}` at the end stands for one path segment.
     pub fn pattern(self) -> String {
         let pattern = match self {
             Self::Peer(call) => return http::path(call),
@@ -164,7 +164,8 @@ impl Route {
         pattern.to_owned()
     }
 
-    /// Returns the methods. actix-web omits the body of a response to HEAD.
+    /// Returns the HTTP methods that the route accepts. HEAD needs no handler of its own, because
+    /// actix-web omits the body of a response to HEAD.
     pub fn methods(self) -> &'static [Method] {
         match self {
             Self::WriteKey => const { &[Method::PUT, Method::DELETE] },

@@ -1,8 +1,8 @@
-//! The series of the request metrics that exist at 0 from the start.
+//! Creates the Prometheus time series of the request metrics at startup, with the value 0.
 //!
-//! All combinations of route, method and status would make thousands of series. The table therefore
-//! lists the responses that the API gives to each route's own methods. Other combinations, such as
-//! a wrong method, get a series when the first such response is sent.
+//! All combinations of route, method and status would make thousands of series. The table below
+//! therefore lists only the statuses that each route can return for its supported methods. Other
+//! combinations, such as a wrong method, get a series when the first such response is sent.
 
 use crate::metrics::Metrics;
 

@@ -3,8 +3,9 @@
 //!
 //! Most of that queue lies in socket buffers and among the runtime's ready tasks, where the node
 //! cannot measure the queue's length. Each thread therefore sends a *probe* now and then: a message
-//! to the actors and back, which waits in the same places as a request. Once the probe is older
-//! than the limit, so are the requests ahead of the probe, and those requests are refused.
+//! to the actors and back, which waits in the same places as a request. Once the probe has waited
+//! longer than the limit, the requests ahead of it have waited at least as long, so the thread
+//! refuses them.
 //!
 //! Only one probe is in flight. After the probe returns, the thread serves requests for at least as
 //! long as the limit, so some work gets done under any load.
@@ -55,7 +56,8 @@ impl Shedder {
         }
     }
 
-    /// Decides whether to serve the next request, and whether a probe of the delay is due.
+    /// Decides whether to serve the next request, and whether the caller must also send a probe to
+    /// measure the queueing delay.
     pub(super) fn admit(&mut self, now: Millis) -> LoadDecision {
         match &mut self.probe {
             Probe::Due { after_requests: 0 } => {

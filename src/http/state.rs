@@ -133,9 +133,9 @@ impl Worker {
         }
     }
 
-    /// Lets one caller continue at a time, and runs the thread's other tasks between two callers.
-    /// The long steps of several requests thus cannot run back to back and delay the actors'
-    /// heartbeats.
+    /// Yields to the thread's other tasks. Requests call this before a CPU-heavy step, such as
+    /// parsing a large body. Callers resume one at a time, with other tasks in between, so several
+    /// such steps cannot run back to back and delay the actors' heartbeats.
     pub(super) async fn await_turn(&self) {
         let _turn = self.turn.lock().await;
         tokio::task::yield_now().await;

@@ -6,8 +6,8 @@
 //!
 //! A certificate that only some clients refuse, or that has expired, is used and causes a warning.
 //! Refusing to load such a certificate would keep a restarted node from replicating, and would help
-//! no client. Only at a reload does a certificate that clients accept take precedence over one that
-//! they all refuse.
+//! no client. There is one exception: a reload does not replace a certificate that clients accept
+//! by one that all clients refuse.
 
 mod authority;
 mod chain;

@@ -1,5 +1,5 @@
-//! The only module of the server that names a cryptography library: aws-lc-rs, the default provider
-//! of rustls.
+//! Cryptographic primitives. This is the only module of the server that calls the cryptography
+//! library directly. The library is aws-lc-rs, the default provider of rustls.
 
 use std::sync::{Arc, LazyLock};
 

@@ -38,7 +38,7 @@ pub struct CredentialsDirectory {
     pub key: FileSource,
     /// The file for `--tokens-file`.
     pub tokens: FileSource,
-    /// The certificate that clients trust.
+    /// The certificate of the certificate authority (CA), which clients must trust.
     pub authority: FileSource,
     /// The key that signs certificates. Only a renewal of the certificate reads this key.
     pub authority_key: FileSource,
@@ -57,7 +57,8 @@ pub enum DirectoryError {
     Issue(#[from] IssueError),
 }
 
-/// Returns a host name, a wildcard such as `*.example.com`, or an IP address in its usual spelling.
+/// Parses a host name, a wildcard such as `*.example.com`, or an IP address, and returns it in
+/// canonical form.
 ///
 /// # Errors
 /// A description of the valid values.
@@ -117,8 +118,8 @@ impl CredentialsDirectory {
         if is_missing(&self.certificate) {
             self.issue(hosts)?;
         }
-        // Check only the tokens file. A missing admin token may have been revoked or moved away on
-        // purpose.
+        // Create an admin token only if the tokens file is missing. If just the `admin-token` file
+        // is missing, that token may have been revoked or moved away on purpose.
         if is_missing(&self.tokens) {
             self.create_tokens()?;
         }

@@ -11,7 +11,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::encoding;
 
-/// A larger file is refused. The limit leaves room for about 30,000 tokens.
+/// The maximum size of a credentials file. The limit leaves room for about 30,000 tokens.
 pub(super) const FILE_MAX_BYTES: u64 = 4 << 20;
 
 /// The path of a file, with the flag or variable that names the file.
@@ -28,7 +28,7 @@ pub struct TextFile {
     text: String,
 }
 
-/// A file that cannot be used. Nothing of it was applied.
+/// The reason why a credentials file cannot be used. Nothing in the file was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{file}{}: {cause}", line.map(|it| format!(", line {it}")).unwrap_or_default())]
 pub struct FileError {
@@ -65,7 +65,8 @@ impl FileSource {
     /// Reads the file like [`Self::read`], but never waits for the writer of a pipe.
     ///
     /// # Errors
-    /// As for [`Self::read`], and if the path names a pipe or a device.
+    /// [`FileError`] in the same cases as [`Self::read`], and also if the path names a pipe or a
+    /// device.
     pub fn read_regular(&self) -> Result<TextFile, FileError> {
         if (self.path.metadata()).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
             return Err(self.error("this is not a regular file"));
@@ -85,7 +86,7 @@ impl FileSource {
             let cause = format!("the file is larger than {} MiB", FILE_MAX_BYTES >> 20);
             return Err(self.error(cause));
         }
-        // The decoder's own message would quote a byte of the file.
+        // Replace the decoder's error message, which would quote a byte of a possibly secret file.
         let text = encoding::decode(&bytes);
         let text = text.map_err(|_| self.error(why_not_text(&bytes)))?;
         Ok(self.with_text(text))

@@ -1,4 +1,4 @@
-//! The key that a cluster secret stands for, and the mutual TLS 1.3 that peers speak with it.
+//! Derives a key pair from a cluster secret, and configures mutual TLS 1.3 between peers with it.
 //!
 //! HKDF-SHA256 derives an Ed25519 key from the secret. Both ends of a connection present that key
 //! as a raw public key (RFC 7250), and both check the other's key and its signature of the
@@ -77,7 +77,7 @@ impl Purpose {
     }
 }
 
-/// The TLS configurations of one secret.
+/// The key derived from one cluster secret, held as the TLS configurations that use it.
 pub struct PeerKey {
     id: KeyId,
     server: Arc<ServerConfig>,

@@ -1,4 +1,4 @@
-//! Keeps values in step with the files that they were parsed from.
+//! Reloads parsed values, such as credentials, when their files change.
 //!
 //! A thread polls the files' contents. Unlike change notifications or modification times, polling
 //! the contents also follows a replaced file and a swapped symbolic link, which is how Kubernetes
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use super::file::{FileError, FileSource, TextFile};
 
-/// A change takes effect within twice this time.
+/// The time between two reads of the files. A change takes effect within twice this time.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A value that is parsed from files, and replaced whenever the files change to valid contents.
@@ -84,8 +84,8 @@ pub struct ReloadGuard {
 
 impl Reloader {
     /// Reads and parses `sources`, and does so again whenever a poll finds that they have changed.
-    /// A source that is not a regular file, such as a pipe, can be read only once and is not
-    /// polled.
+    /// If any source is not a regular file, none of them is polled, because a source such as a pipe
+    /// can be read only once.
     ///
     /// # Errors
     /// [`FileError`] if the present contents are unreadable or invalid.

@@ -1,8 +1,9 @@
 //! The list of cluster secrets, and its file.
 //!
 //! A node opens its connections to peers with the first entry, and accepts connections with any
-//! entry. The entry `none` stands for plaintext. Three changes of the list on all nodes therefore
-//! replace one entry by another without an interruption: `A`, then `A, B`, then `B, A`, then `B`.
+//! entry. The entry `none` stands for plaintext. Secret `A` can therefore be replaced by `B`
+//! without an interruption, in three steps that each reach all nodes: change the list from `A` to
+//! `A, B`, then to `B, A`, and then to `B`.
 //!
 //! A secret is 32 random bytes and never a password, because a recorded handshake lets an attacker
 //! test guesses offline.
@@ -40,7 +41,7 @@ pub struct SecretList {
 }
 
 impl SecretList {
-    /// Returns the list of a node without a secret file: only `none`.
+    /// Returns the list of a node without a secret file. Its only entry is `none` (plaintext).
     pub fn plain() -> Self {
         Self {
             entries: vec![None],
@@ -94,7 +95,8 @@ impl SecretList {
         self.entries.iter().flatten().find(|key| key.id() == id)
     }
 
-    /// True if the list has the secret with this ID. `None` asks for the entry `none`.
+    /// True if the list has the secret with this ID. If `id` is `None`, checks for the entry
+    /// `none`, which allows plaintext.
     pub fn accepts(&self, id: Option<KeyId>) -> bool {
         (self.entries.iter()).any(|entry| entry.as_ref().map(PeerKey::id) == id)
     }

@@ -1,14 +1,15 @@
 //! The tokens of clients: their names, their grants, and the file that lists them.
 //!
-//! A token is `causet_` and 32 random bytes in hexadecimal. The file holds only each token's
-//! SHA-256 hash. The hash needs no salt or stretching, because a token cannot be guessed. A lookup
-//! need not take constant time, because its duration can reveal only a hash.
+//! A token is `causet_` followed by 32 random bytes in hexadecimal. The file holds only each
+//! token's SHA-256 hash. The hash needs no salt or stretching, because a token cannot be guessed. A
+//! lookup need not take constant time, because its duration can reveal only a hash.
 //!
 //! | module | job |
 //! |---|---|
 //! | `grants` | the rights that a token can have |
 //! | `line` | the format of one line of the file |
 //! | `edit` | adding and removing lines |
+//! | `cache` | remembering a connection's last token, to avoid hashing it again |
 
 mod cache;
 mod edit;
@@ -98,7 +99,8 @@ impl Tokens {
         self.by_hash.get(&hash)
     }
 
-    /// Returns this file's entry for a token from an earlier version of the file.
+    /// Looks up `token`, which comes from an earlier version of the tokens file, in this version.
+    /// Returns `None` if the token has been removed.
     pub fn find_again(&self, token: &Token) -> Option<&Arc<Token>> {
         self.by_hash.get(&token.hash)
     }

@@ -1,15 +1,18 @@
-//! Decides from its first bytes whether a new connection is a link, a peer's call or a client's.
+//! Classifies each new connection by its first bytes, and limits the number of connections. A
+//! connection is a *link* (the persistent replication connection between two nodes), or carries
+//! *calls* (a peer's HTTP requests), or belongs to a client.
 //!
 //! A link leaves the HTTP server and moves to the actors' thread. A connection for calls takes one
 //! of the slots that are reserved for peers, or else queues like a client. A client takes one of
-//! `connections-max` slots, or waits for one in the waiting room.
+//! `connections-max` slots, or waits for a slot in a bounded queue, the *waiting room*.
 //!
 //! The server has to keep accepting while it is full, because a peer may be next in the kernel's
 //! queue. It therefore refuses a client that finds the waiting room full.
 //!
-//! Each kind may come in TLS, where the ALPN protocol tells the kinds apart. A handshake runs in
-//! the waiting room, within a deadline. If the node requires a secret, a connection gets a reserved
-//! slot only after the other end has proved that it has the secret.
+//! Each kind of connection may use TLS. The ALPN protocol name then tells the kinds apart. During
+//! its TLS handshake, which has a deadline, a connection holds a place in the waiting room. If the
+//! node requires a secret, a connection gets a reserved slot only after the other end has proved
+//! that it has the secret.
 
 mod refusals;
 
@@ -42,7 +45,8 @@ use crate::transport::{LINK_FIRST_BYTE, POOL_IDLE_TIMEOUT, tcp};
 const CLIENT_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// A peer's idle or stalled connection is closed after this time. The peer stops using an idle
-/// connection before this time, so no call meets a connection that is just being closed.
+/// connection before this time, so the peer never sends a request on a connection that is just
+/// being closed.
 const PEER_IDLE_TIMEOUT: Duration = POOL_IDLE_TIMEOUT.saturating_add(Duration::from_secs(30));
 
 /// The number of extra connections that a full server still accepts, to see whether they come from
@@ -82,12 +86,13 @@ enum Place {
     Overflow,
 }
 
-/// The numbers of connections that a server holds at once, not counting links.
+/// The most connections of each kind that a server holds at once. Links, the persistent replication
+/// connections between nodes, do not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConnectionLimits {
     /// The connections of clients that are being served.
     pub clients: usize,
-    /// The connections that only peers' calls can use.
+    /// The connections that are reserved for HTTP requests from peers.
     pub peers: usize,
     /// The connections that wait for a client slot.
     pub waiting: usize,
@@ -117,9 +122,10 @@ impl ConnectionLimits {
         self.clients + self.peers + self.waiting + self.overflow
     }
 
-    /// Returns the time that a connection accepted by a full server has to identify itself. The
-    /// time shrinks with `overflow`. Otherwise silent connections would hold the few overflow
-    /// places, and delay a peer that is behind them in the kernel's accept queue.
+    /// Returns the time that a connection accepted by a full server has to send its first bytes.
+    /// The time is proportional to `overflow`, the number of such connections allowed. If only a
+    /// few are allowed, silent ones must be closed quickly, or they would delay a peer that is
+    /// behind them in the kernel's accept queue.
     fn overflow_timeout(&self) -> Duration {
         let places = |count| u32::try_from(count).unwrap_or(u32::MAX);
         let timeout = OVERFLOW_TIMEOUT * places(self.overflow) / places(OVERFLOW_MAX);
@@ -135,7 +141,8 @@ pub(super) enum Interface {
     Sentinel,
 }
 
-/// A connection that may be served. It can still move to another thread.
+/// A connection that has passed admission and holds a connection slot. Serving has not begun, so
+/// the connection can still move to another thread.
 #[derive(Debug)]
 pub(super) struct Admitted {
     pub(super) stream: Stream,
@@ -154,11 +161,12 @@ impl From<Admitted> for ClientSocket<Stream> {
     }
 }
 
-/// Admits the connections of one server. Clones share the slots.
+/// Classifies a server's new connections, runs their TLS handshakes, and enforces the
+/// [`ConnectionLimits`]. Clones count against the same limits.
 #[derive(Debug, Clone)]
 pub struct Acceptor {
     limits: ConnectionLimits,
-    /// The connections that were refused since the last report.
+    /// The number of connections refused for lack of room since the metrics were last updated.
     refused: Arc<AtomicU64>,
     client_slots: Arc<Semaphore>,
     peer_slots: Arc<Semaphore>,
@@ -331,8 +339,8 @@ impl Acceptor {
             .set_nodelay(true)
             .map_err(|_| HandshakeRefusal::Abandoned)?;
         let certificate = self.security.certificate.as_ref();
-        // Without a certificate, only a peer's handshake can succeed. A short timeout is then
-        // enough, because a peer sends its `ClientHello` in one TCP segment.
+        // If this node has no certificate, only a peer's handshake can succeed. A short timeout is
+        // then enough, because a peer sends its `ClientHello` in one TCP segment.
         let usual = certificate.map_or(OVERFLOW_TIMEOUT, |_| self.request_timeout);
         let deadline = Instant::now() + self.patience(place, usual);
         let offered = before(deadline, OfferedTls::read(socket)).await?;
@@ -341,7 +349,7 @@ impl Acceptor {
             return Ok((stream, Kind::Client));
         };
         // A peer gets the whole handshake timeout even at a full server, because a distant peer
-        // needs that much time. A sender that names an unknown key fails at once.
+        // needs that much time. A sender that names an unknown cluster secret is refused at once.
         let deadline = Instant::now() + STEP_TIMEOUT;
         let stream = before(deadline, offered.accept_peer(&self.security.secrets, key)).await?;
         Ok((stream, Kind::Peer(purpose)))

@@ -22,7 +22,8 @@ use super::head::bare_head_length;
 use crate::http::{Channel, ConnectionState, Phase};
 use crate::transport::stream::Stream;
 
-/// TCP keepalive starts after this much silence, for a client that is allowed to stop reading.
+/// The idle time before TCP keepalive probes start. It applies to clients that may pause reading
+/// without a timeout, such as watchers.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 
 /// The timeouts of a connection.
@@ -35,9 +36,10 @@ pub(super) struct Timeouts {
     pub(super) idle: Duration,
 }
 
-/// A connection that the kernel closes if the client stops reading.
+/// A socket with a TCP user timeout, so that the kernel closes it if the client stops reading.
 pub(super) trait Socket {
-    /// Makes the kernel close the stream only if the client's machine stops responding.
+    /// Replaces the TCP user timeout by TCP keepalive. The kernel then closes the connection only
+    /// if the client's machine stops responding, and not if the client merely stops reading.
     fn allow_pauses(&self) -> io::Result<()>;
 }
 
@@ -98,8 +100,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
     fn record_read(&mut self, bytes: &[u8]) -> usize {
         let follows_bare_head = std::mem::take(&mut self.ends_with_bare_head);
         match self.state.phase() {
-            // These bytes are the undeclared body of the previous request. That request has already
-            // been answered. Close the connection.
+            // These bytes are the JSON body of the previous request, which had no `Content-Length`
+            // and has already been answered. Close the connection.
             Phase::Idle if follows_bare_head && bytes.starts_with(b"{") => return 0,
             // Empty lines may precede a request (RFC 9112 §2.2), and do not count as the start of a
             // request.
@@ -128,8 +130,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
         match self.state.phase() {
             Phase::Request | Phase::BodyWithoutLength => None,
             _ if self.is_write_blocked => None,
-            // A client that may pause gets no idle timeout. The end of the response may still be in
-            // the kernel's buffer, and the kernel would discard those bytes soon after a close.
+            // A client that may pause its reading gets no idle timeout. The end of the response may
+            // still be in the kernel's buffer, and the kernel would discard those bytes soon after
+            // a close.
             Phase::Idle if self.state.allows_pauses() => None,
             Phase::Idle => Some(since + self.timeouts.idle),
             Phase::Head | Phase::Draining { .. } => Some(since + self.timeouts.request),
@@ -167,8 +170,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.state.phase() == Phase::BodyWithoutLength {
-            // No waker is registered here. The error response is written at once, and that wakes
-            // the reading task.
+            // Stop reading, so that actix-web does not parse the undeclared body as a request. No
+            // waker is needed: writing the error response wakes the reading task.
             return Poll::Pending;
         }
         let before = buffer.filled().len();

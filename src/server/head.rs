@@ -1,7 +1,7 @@
-//! Finds the end of a request head that declares no body.
+//! Finds the end of a request head (the request line and headers) that declares no body.
 //!
-//! Some clients send the JSON body of a GET or DELETE without a length. actix-web would run such a
-//! request without its causal metadata, so the connection has to notice the body first.
+//! Some clients send the JSON body of a GET or DELETE without `Content-Length`. actix-web would run
+//! such a request without its causal metadata, so the connection has to notice the body first.
 
 use std::mem::MaybeUninit;
 

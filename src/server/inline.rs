@@ -1,8 +1,9 @@
 //! Serves the first few connections on the actors' thread (ADR 21).
 //!
-//! A request on a worker wakes the actors' thread, which then wakes the worker. Those two wake-ups,
-//! and the memory that crosses between the cores, cost more than the actors' work itself. The
-//! number of inline connections is limited, so that clients cannot delay the heartbeats for long.
+//! A request that a worker thread serves must wake the actors' thread, which then wakes the worker
+//! again. Those two wake-ups, and the cache traffic between the cores, cost more than the actors'
+//! work itself. Serving a connection on the actors' thread ("inline") avoids that cost. The number
+//! of inline connections is limited, so that clients cannot delay the heartbeats for long.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,8 +51,8 @@ impl InlineThread {
         )
     }
 
-    /// Returns the semaphore that limits the connections on the actors' thread. Relayed Redis
-    /// commands take permits from the same semaphore.
+    /// Returns the semaphore that limits the connections on the actors' thread. The Redis commands
+    /// that peers relay to this node take permits from the same semaphore.
     pub(super) fn places(&self) -> Arc<Semaphore> {
         self.places.clone()
     }

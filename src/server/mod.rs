@@ -9,7 +9,7 @@
 //! | `acceptor` | TLS; telling links, peers' calls and clients apart; their connection slots |
 //! | `inline` | serving some connections on the actors' thread |
 //! | `connection`, `head` | the timeouts and read limits of a connection; undeclared bodies |
-//! | `fixed_responses` | the two errors that are sent without a request |
+//! | `fixed_responses` | the 503 and 408 responses that bypass actix-web |
 
 mod acceptor;
 mod connection;
@@ -200,10 +200,11 @@ pub fn serve(
     Ok((server.run(), redis_server))
 }
 
-/// The state with which a worker thread takes new connections.
+/// The state that a worker thread needs to accept the connections of one listener.
 struct WorkerThread {
     interface: Interface,
-    /// The Redis port whose connections this worker takes. `None` if it takes HTTP connections.
+    /// The Redis port whose connections this worker accepts. `None` if the worker accepts HTTP
+    /// connections.
     redis: Option<Arc<redis::Port>>,
     acceptor: Acceptor,
     inline: InlineThread,
@@ -257,8 +258,8 @@ impl WorkerThread {
 }
 
 impl<R: Fn() -> Option<Router> + Clone + 'static> ServiceParts<R> {
-    /// Builds the connection service of the current thread. With `takes_relays`, the thread also
-    /// runs the Redis commands that peers relay to this node.
+    /// Builds the connection service of the current thread. If `takes_relays` is true, the thread
+    /// also runs the Redis commands that peers relay to this node.
     async fn build(self, takes_relays: bool) -> Result<ConnectionService, ()> {
         let origins = &self.allowed_origins;
         let stopping = self.stopping;
@@ -285,7 +286,8 @@ impl<R: Fn() -> Option<Router> + Clone + 'static> ServiceParts<R> {
                 let stopping = stopping.clone();
                 async move { stopping.notified().await }
             })
-            // `ClientSocket` enforces the idle and head timeouts.
+            // Turn actix-web's timeouts off, because `ClientSocket` enforces those for idle
+            // connections and for request headers.
             .keep_alive(KeepAlive::Os)
             .client_request_timeout(Duration::ZERO)
             // A rejected client may keep writing for this long before it reads the response.

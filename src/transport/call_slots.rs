@@ -1,10 +1,11 @@
-//! Limits the connections that a node opens for calls.
+//! Limits the connections that a node opens for calls (HTTP requests to peers).
 //!
-//! A pool keeps as many connections as it has ever had calls at once, and every thread has a pool
-//! for every peer. Idle connections could therefore use up the process's file descriptors. A pool
-//! grows only if it gets a *pooled* slot, and keeps that slot. Without a pooled slot, a call takes
-//! a *transient* slot for a connection of its own, and closes the connection afterwards. Transient
-//! slots are thus never held idle.
+//! A connection pool grows to its peak number of concurrent calls, and every thread has a pool for
+//! every peer. Idle connections could therefore use up the process's file descriptors. To prevent
+//! that, each connection needs a *slot* (a semaphore permit). A pool grows only if it gets a
+//! *pooled* slot, which it then keeps. If no pooled slot is free, a call takes a *transient* slot,
+//! opens a connection of its own, and closes it afterwards. An idle connection thus never holds a
+//! transient slot.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -48,8 +49,8 @@ pub(super) struct PoolSlots {
 pub(super) struct PooledCall(Rc<PoolSlots>);
 
 impl PoolSlots {
-    /// Takes an idle slot of this pool, or else adds a slot from `slots` to the pool. Returns
-    /// `None` if no slot is free in either.
+    /// Reserves one of this pool's idle permits for a call. If none is idle, first takes another
+    /// permit from the node-wide `slots`. Returns `None` if `slots` has no free permit either.
     pub(super) fn take(self: &Rc<Self>, slots: &CallSlots) -> Option<PooledCall> {
         let mut held = self.held.borrow_mut();
         if self.in_use.get() == held.len() {

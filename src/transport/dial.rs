@@ -1,4 +1,4 @@
-//! Opens TCP connections to peers, and holds the state of each peer that all threads share.
+//! Opens TCP connections to peers, and holds the per-peer state that all threads share.
 //!
 //! A host name can have several addresses, of which only some may work. A dial starts with the
 //! address that worked last, and adds the others one by one without cancelling the earlier attempts
@@ -30,8 +30,8 @@ const STAGGER: Duration = Duration::from_millis(100);
 /// Beyond this many peers, the dialer drops the state of the peers that no transport is using.
 const PEERS_MAX: usize = 4_096;
 
-/// After a peer has refused the secret, calls to that peer fail for this long, and no new
-/// connection is tried.
+/// After a peer has refused this node's cluster secret, calls to that peer fail for this long, and
+/// no new connection is tried.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// The shortest time between two warnings about the refused calls to one peer.
@@ -45,7 +45,7 @@ pub struct Dialer {
     peers: Arc<Mutex<BTreeMap<Address, SharedPeer>>>,
 }
 
-/// The state of one peer. Clones share it.
+/// The dialer's state for one peer, behind a lock. Clones share the state across threads.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SharedPeer(Arc<Mutex<PeerState>>);
 
@@ -58,9 +58,10 @@ pub(super) struct PeerState {
     is_suspect: bool,
     /// Increases whenever all threads must discard their pooled connections to the peer.
     pub(super) pool_epoch: u64,
-    /// The time at which bytes of a successful response last arrived.
+    /// The time at which bytes of a large, successful HTTP response last arrived from the peer.
     pub(super) last_response_bytes: Option<Instant>,
-    /// The time at which a connection for calls was last refused because of the secret.
+    /// The time at which a connection for HTTP requests to the peer last failed because the two
+    /// nodes have no cluster secret in common.
     refused_at: Option<Instant>,
     refusal_logged_at: Option<Instant>,
 }
@@ -78,7 +79,8 @@ impl PeerState {
         self.is_suspect = true;
     }
 
-    /// Records a refusal of the secret. Returns true if it is time for another warning.
+    /// Records that the peer has refused this node's cluster secret. Returns true if it is time for
+    /// another warning.
     fn record_refusal(&mut self) -> bool {
         self.refused_at = Some(Instant::now());
         let is_due = (self.refusal_logged_at).is_none_or(|at| at.elapsed() >= REFUSAL_LOG_INTERVAL);
@@ -103,7 +105,7 @@ impl PeerState {
 }
 
 impl Default for Dialer {
-    /// Returns the dialer of a node without a secret.
+    /// Returns a dialer that connects in plaintext, for a node without a cluster secret.
     fn default() -> Self {
         Self::new(Reloaded::fixed(SecretList::plain()))
     }
@@ -147,7 +149,8 @@ impl Dialer {
         Ok(stream)
     }
 
-    /// Opens a connection for calls to `to`, with the first entry of the secret list.
+    /// Opens a connection for HTTP requests to the peer `to`. The connection uses TLS with this
+    /// node's first cluster secret, or plaintext if the first entry of the secret list is `none`.
     ///
     /// `tcp_timeout` does not cover the TLS handshake. The peer's kernel accepts a connection at
     /// once, but the handshake waits for the peer's busy threads, as a request does.

@@ -1,8 +1,10 @@
-//! The handshake of a link: a hello in each direction, then the dialling node's confirmation.
+//! The handshake of a link, the persistent connection between two nodes. Each node sends a *hello*
+//! message, and then the dialling node sends a one-byte confirmation.
 //!
-//! The confirmation proves that the dialling node still wants the connection. Without it, a hello
-//! that a partition has delayed could replace a working connection with an abandoned one. Each end
-//! also measures one round trip, so the link's first deadline already fits the distance.
+//! The confirmation proves that the dialling node still wants the connection. If there were no
+//! confirmation, a hello that a partition has delayed could replace a working connection with an
+//! abandoned one. Each end also measures one round trip, so that even the link's first timeout is
+//! based on the real round-trip time.
 
 use std::io;
 use std::time::Duration;
@@ -21,9 +23,10 @@ use crate::core::wire::link::{CONFIRMATION, CONTINUATION, Hello, HelloError, Ver
 /// retransmissions.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The response that a node sends to a plaintext link if the node requires a secret. The response
-/// is HTTP so that an older release, which knows no secrets, treats this node as incompatible. That
-/// release then does not start with an empty store while this node may have data.
+/// The response to a peer that opens a link in plaintext although this node requires a cluster
+/// secret. The response is HTTP so that an older release, which does not support secrets, treats
+/// this node as an incompatible member. The older node then waits, instead of starting with an
+/// empty store while this node may have data.
 pub const SECRET_REQUIRED_RESPONSE: &[u8] =
     b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
@@ -79,12 +82,12 @@ pub struct OfferedLink {
     stream: Box<dyn LinkStream>,
 }
 
-/// A connection whose handshake has ended.
+/// A link's connection whose handshake has succeeded.
 #[derive(Debug)]
 pub struct Established {
     /// The connection.
     pub stream: Box<dyn LinkStream>,
-    /// The peer's generation.
+    /// The peer's generation, which identifies the current run of its process.
     pub generation: Generation,
     /// The protocol version of the connection.
     pub version: u8,

@@ -1,11 +1,13 @@
-//! The real network: a call is an HTTP POST, and a link is a TCP connection, both to the peer's one
-//! port.
+//! The transport over the real network. A call (a request to a peer) is an HTTP POST, and a link (a
+//! persistent connection to a peer) is a TCP connection. Both go to the peer's HTTP port.
 //!
 //! Each thread has its own transport, with a pool of connections for each peer. The threads share
-//! one [`Dialer`], and through it the lookups and the signal to discard a pool.
+//! one [`Dialer`], which holds the DNS cache and tells each thread when to discard its pool for a
+//! peer.
 //!
-//! When the first entry of the secret list changes, each thread discards its pools. The calls in
-//! progress end on their old connections, so the old entry is soon unused and can be removed.
+//! New connections use the first cluster secret in the node's list. When that secret changes, each
+//! thread discards its pools. The calls in progress finish on their old connections, so the old
+//! secret is soon unused and can be removed.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -58,12 +60,13 @@ pub const HEALTH_BODY: &[u8] = br#"{"status":"up"}"#;
 /// it is `true` if the node's directory has that ID, and otherwise `false`.
 pub const DIRECTORY_HEADER: &str = "causet-directory";
 
-/// The transport of one thread.
+/// One thread's [`PeerTransport`] over the real network. It holds a pool of HTTP connections for
+/// each peer.
 pub struct HttpTransport {
     dialer: Dialer,
     pools: Rc<Pools>,
-    /// The task that discards the pools when the first entry of the secret list changes. The task
-    /// starts when the first pool is created.
+    /// The task that discards the connection pools when the cluster secret for new connections
+    /// changes. The task starts when the first pool is created.
     retirement: OnceCell<JoinHandle<()>>,
     slots: CallSlots,
     response_max_bytes: usize,
@@ -78,7 +81,8 @@ struct Pool {
     client: awc::Client,
     slots: Rc<PoolSlots>,
     peer: SharedPeer,
-    /// The peer's `pool_epoch` when the pool was created.
+    /// The peer's `pool_epoch` when the pool was created. The pool is discarded once the two
+    /// numbers differ.
     epoch: u64,
 }
 
@@ -272,8 +276,8 @@ impl PeerTransport for HttpTransport {
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         let mut pool = self.pool(to);
         let url = format!("http://{to}{}", path(call));
-        // These responses have no size limit. A repair page holds at least one slot of the key
-        // space, however large that slot is, and a report holds whole vector clocks.
+        // These responses have no size limit. A page of a repair holds at least one whole slot of
+        // the key space, however large that slot is. A report holds whole vector clocks.
         let max_bytes = match call {
             Call::Join | Call::Report | Call::Inspect => usize::MAX,
             _ => self.response_max_bytes,

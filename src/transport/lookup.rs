@@ -31,10 +31,10 @@ const LOOKUPS_MAX: usize = 256;
 /// The most addresses that are kept for one name. Further ones are ignored.
 const ADDRESSES_MAX: usize = 16;
 
-/// A blocking function that returns the addresses of a host name, with any port.
+/// A blocking function that resolves a host name. The ports in its result are ignored.
 type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
-/// A cache of lookups. Clones share the cache, and any thread may use them.
+/// A cache of DNS lookups. Clones share the cache, and any thread may use them.
 #[derive(Clone)]
 pub(super) struct Resolver {
     lookup: Arc<Lookup>,

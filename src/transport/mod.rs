@@ -1,8 +1,9 @@
-//! How peers are reached: a call for each request, and a link for small, frequent messages.
+//! Communication between nodes. A *call* is one request to a peer, with its response. A *link* is a
+//! persistent connection for small, frequent messages, such as heartbeats and new writes.
 //!
-//! [`PeerTransport`] is the only gate to the network, so that whole clusters of the real actors can
-//! run over a simulated one. The node's own implementation is HTTP for calls and TCP for links,
-//! both inside TLS if the node has a cluster secret.
+//! Nodes reach each other only through [`PeerTransport`], so that tests can run whole clusters of
+//! the real actors over a simulated network. The real implementation uses HTTP for calls and TCP
+//! for links, both inside TLS if the node has a cluster secret.
 
 pub mod call_slots;
 pub mod dial;
@@ -50,7 +51,8 @@ pub enum Call {
     Feeds,
     /// Asks for the peer's status report, for the status of the cluster.
     Inspect,
-    /// Tells the peer to dismiss its reports of lost data and dropped deletes. Since protocol 11.
+    /// Tells the peer to dismiss its reports of data loss. Peers support this call from protocol
+    /// version 11 on.
     Dismiss,
 }
 
@@ -135,8 +137,8 @@ pub trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {
         false
     }
 
-    /// True if the first entry of this node's secret list is not the entry that this connection
-    /// uses.
+    /// True if this node would use another cluster secret for a new connection than this connection
+    /// uses. That happens when the first entry of the secret file changes.
     fn is_outdated(&self) -> bool {
         false
     }
@@ -176,9 +178,9 @@ pub trait PeerTransport: fmt::Debug {
     /// Opens a connection for a link to `to`. The future has no deadline; drop it to give up.
     fn connect(&self, to: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>>;
 
-    /// Runs the TLS handshake on a connection from [`Self::connect`], with the first entry of this
-    /// node's secret list. Without a secret, the connection stays in plaintext. The future has no
-    /// deadline.
+    /// Runs the TLS handshake on a connection from [`Self::connect`], using this node's first
+    /// cluster secret. If the node connects without a secret, the connection stays in plaintext.
+    /// The future has no deadline.
     fn secure(
         &self,
         stream: Box<dyn LinkStream>,
@@ -186,8 +188,9 @@ pub trait PeerTransport: fmt::Debug {
         Box::pin(std::future::ready(Ok(stream)))
     }
 
-    /// Returns the time at which bytes of a large response from `from` last arrived on any call.
-    /// Small responses do not count, so they cannot hide that the link's own connection is dead.
+    /// Returns the time at which bytes of a large HTTP response last arrived from the peer `from`.
+    /// Such bytes show that the peer is alive even if they delay its heartbeats. Small responses do
+    /// not count, so they cannot hide that the heartbeats' own connection is dead.
     fn last_response_bytes(&self, from: Address) -> Option<Instant>;
 
     /// True if the HTTP server at `address` is a causet node. This distinguishes an old release,

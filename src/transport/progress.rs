@@ -1,4 +1,5 @@
-//! The last progress of a call, from which its timeout counts.
+//! Tracks when a call (an HTTP request to a peer) last made progress. The call's timeout counts
+//! from that moment.
 //!
 //! A received byte is certain progress. A sent byte has only reached the kernel, and may still wait
 //! in a queue in front of a slow link. No portable interface reports when the byte reaches the
@@ -49,7 +50,7 @@ impl Progress {
         self.0.set(Instant::now() + BYTE_TIME * queued);
     }
 
-    /// Returns a request body that records its progress here.
+    /// Wraps `body` in a request body that updates this `Progress` as it is sent.
     pub(super) fn upload(&self, body: Bytes) -> Upload {
         Upload {
             total_bytes: body.len(),
@@ -59,7 +60,8 @@ impl Progress {
     }
 }
 
-/// A request body. The HTTP client takes a piece when the socket has accepted the previous one.
+/// A request body that is sent in pieces, and records progress for each piece. The HTTP client
+/// takes the next piece once the socket has accepted the previous one.
 #[derive(Debug)]
 pub(super) struct Upload {
     total_bytes: usize,

@@ -1,7 +1,8 @@
 //! A connection in plaintext or in TLS.
 //!
-//! A connection between two nodes depends on one entry of the secret list. Once that entry is
-//! removed, every read and write fails, and a waiting reader is woken.
+//! A connection between two nodes is tied to the entry of the secret file with which it was opened:
+//! a cluster secret, or `none` for plaintext. Once that entry is removed from the file, every read
+//! and write fails, and a waiting reader is woken.
 
 use std::io;
 use std::pin::Pin;
@@ -37,7 +38,8 @@ enum Io<S> {
     Tls(Box<TlsStream<S>>),
 }
 
-/// The entry of the secret list that a connection depends on.
+/// The entry of the secret file with which a connection was opened. The connection fails once the
+/// entry is removed from the file.
 #[derive(Debug)]
 struct UsedEntry {
     secrets: Reloaded<SecretList>,
@@ -117,7 +119,8 @@ impl Stream {
             Io::Plain(socket) => socket,
             Io::Tls(stream) => stream.get_mut().0,
         };
-        // A TLS stream cannot be taken apart and assembled again, but its socket can be replaced.
+        // Register a duplicate of the file descriptor with this runtime, and swap it in. The
+        // original socket cannot be taken out of a TLS stream without destroying that stream.
         let duplicate = SockRef::from(&*socket).try_clone()?;
         *socket = TcpStream::from_std(duplicate.into())?;
         Ok(())

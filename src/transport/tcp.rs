@@ -1,4 +1,5 @@
-//! The socket options of connections between nodes, and TCP as the carrier of a link.
+//! The socket options of connections between nodes, and the implementation of [`LinkStream`] for
+//! TCP.
 
 use std::io;
 use std::task::{Context, Poll};

@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, advance};
 
-/// After this much real time, the clock begins to jump. The deadlines of the code under test then
-/// end a test that would otherwise hang.
+/// After this much real time, tokio resumes auto-advancing the paused clock. The deadlines of the
+/// code under test then end a test that would otherwise hang.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Stops the runtime's clock, which then moves only with [`tokio::time::advance`].
@@ -50,7 +50,8 @@ pub(crate) async fn wait_until(condition: impl Fn() -> bool) {
     panic!("the condition never held");
 }
 
-/// Awaits `event`, which follows a sleep of `step` that begins at an unknown moment.
+/// Advances the stopped clock by `step` repeatedly until `event` completes. Use it if the code
+/// under test starts a sleep of `step` at a moment that the test cannot observe.
 ///
 /// The real time between two advances doubles, so even a very slow machine takes only a few steps.
 pub(crate) async fn advance_until<T>(step: Duration, event: impl Future<Output = T>) -> T {

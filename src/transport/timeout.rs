@@ -1,9 +1,9 @@
-//! The time for which a call may make no progress.
+//! The timeout of a call (an HTTP request to a peer): how long the call may go without progress.
 //!
-//! The timeout of a link's calls follows the link's round-trip time. A new connection has only one
-//! sample, from its handshake, which a pause or a partition can inflate to seconds. The first
-//! repair starts before the next sample arrives, and would keep a timeout of up to 40 s if a
-//! running call's timeout could not change.
+//! The timeout follows the measured round-trip time to the peer, and can change while a call runs.
+//! That matters for a new connection, whose only measurement comes from its handshake. A pause or a
+//! partition can inflate that measurement to seconds. The first repair starts before the next
+//! measurement, and would otherwise keep a timeout of up to 40 s.
 
 use std::future::pending;
 use std::time::Duration;
@@ -50,7 +50,8 @@ impl CallTimeout {
         let stalled = async {
             while last_progress() + self.current() > Instant::now() {
                 // During an upload `last_progress` may be in the future, and it jumps back when the
-                // response starts. The minimum keeps this check from coming too late.
+                // response starts. Count from the present at the latest, so that the next check is
+                // not late after such a jump.
                 let check = last_progress().min(Instant::now()) + self.current();
                 let _ = timeout_at(check, self.changed()).await;
             }

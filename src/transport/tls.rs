@@ -1,9 +1,9 @@
-//! TLS handshakes: with a peer at either end, and with a client.
+//! TLS handshakes for outgoing connections to peers, and for incoming ones from peers and clients.
 //!
 //! The functions here have no deadlines; their callers set them. A node that refuses a connection
 //! tells the other end why, in a form that the other end can read. These notices are not
-//! authenticated, so they only select a log message and a pause, and never make a node use
-//! plaintext.
+//! authenticated, so they affect only what the receiver logs and how long it waits before it
+//! retries. They never make a node fall back to plaintext.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -37,16 +37,17 @@ const NO_CERTIFICATE_RESPONSE: &[u8] =
 /// The reason why this node has not accepted a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeRefusal {
-    /// A peer has connected in plaintext, and the secret list lacks `none`.
+    /// A peer has connected in plaintext, but this node's secret file lacks the entry `none`, which
+    /// would allow that.
     #[error("it connects as a peer without a cluster secret, and this node requires one")]
     SecretRequired,
     /// A peer has connected with a secret, and this node has none.
     #[error("it connects with a cluster secret, and this node has none (--cluster-secret-file)")]
     NoSecret,
-    /// A peer has named a secret that is not in the list.
+    /// A peer has named a cluster secret that this node does not have.
     #[error("its first cluster secret is not in this node's --cluster-secret-file")]
     UnknownSecret,
-    /// A peer has named a secret of the list, but its handshake was invalid.
+    /// A peer has named one of this node's cluster secrets, but its handshake was invalid.
     #[error("it names a cluster secret of this node, but cannot prove that it has it")]
     Unproven,
     /// A client has begun TLS, and this node has no certificate.
@@ -97,7 +98,7 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// Returns `violation` if `error` comes from TLS, and not from the socket.
+/// Returns `violation` if `error` is a TLS error, and `Abandoned` if it is a socket error.
 fn refusal_for(error: &io::Error, violation: HandshakeRefusal) -> HandshakeRefusal {
     tls_error(error).map_or(HandshakeRefusal::Abandoned, |_| violation)
 }
@@ -117,7 +118,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> OfferedTls<S> {
         Ok(Self(start))
     }
 
-    /// Returns the purpose and the key that a peer names, or `None` for a client.
+    /// Returns the connection's purpose and the ID of the cluster secret's key, as a peer names
+    /// them in its ALPN protocol. Returns `None` if the other end is a client.
     pub fn peer_claim(&self) -> Option<(Purpose, KeyId)> {
         self.0.client_hello().alpn()?.find_map(Purpose::of_protocol)
     }

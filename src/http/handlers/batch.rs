@@ -1,6 +1,7 @@
 //! `POST /batch/get` and `POST /batch/write`.
 //!
-//! The whole body is checked before anything runs: its form, every key, and every grant.
+//! The whole body is checked before anything runs: its syntax, the validity of every key, and the
+//! token's grant for every key.
 
 mod body;
 mod parts;
@@ -175,7 +176,7 @@ fn push_written(
 fn push_status(body: &mut String, outcome: KeyOutcome) {
     let (status, members) = describe(outcome);
     body.extend([r#","status":"#, status.as_str()]);
-    // Any other outcome is clear from the status code alone.
+    // Add a `result` or `error` field only where the status code alone is ambiguous.
     if outcome.is_conflict() || outcome == KeyOutcome::DeletedAbsent {
         body.extend([",", members]);
     }

@@ -17,7 +17,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// Lists the name and the contents of files in `src/console/`.
+/// Embeds the named files of `src/console/` and the JavaScript client library, as a slice of (name,
+/// contents) pairs.
 macro_rules! console_files {
     ($($name:literal),* $(,)?) => {
         &[

@@ -142,7 +142,8 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> Result<KvsRequest, ApiErro
                 write.options.force = force == Some(true);
             }
             if let Some(read) = condition {
-                // A request with a malformed condition is still routed as a conditional write.
+                // Mark the request as conditional even if `if-unchanged` is malformed, so that it
+                // is routed like any other conditional write.
                 parsed.require_unchanged(&read.unwrap_or_default());
             }
             parsed
@@ -223,8 +224,9 @@ fn parse_operation(
     })
 }
 
-/// Parses a key. Only this node checks `max_chars`: an owner with a lower setting still executes
-/// the forwarded request, so the result does not depend on the choice of owner.
+/// Parses the key in the path. Only the node that the client has contacted checks `max_chars`. If
+/// the request is forwarded, the key's owner does not apply its own limit, so all owners give the
+/// same result.
 fn parse_key(uri: &Uri, max_chars: usize) -> Result<Key, InvalidRequest> {
     let text = target::key(uri).decode_utf8();
     let text = text.map_err(|_| InvalidRequest::KeyNotUtf8)?;
@@ -283,14 +285,15 @@ fn print(
     request.push_warning(&mut body.text);
     push_tail(&mut body.text, served, wanted, ttl_ms, &metadata);
     if result.outcome.is_write() {
-        // The only value that a write returns is a counter. A counter is small, so `body.text`
-        // holds the whole response.
+        // `body.text` holds the whole response. Only large values get buffers of their own, and the
+        // only value that a write can return is a small counter.
         return Ok(request.echo_metadata(response::json_text(status, body.text), &metadata));
     }
     request.respond(status, body, &metadata)
 }
 
-/// Returns the status and the first JSON members of the response for an outcome.
+/// Returns the HTTP status for `outcome`, and the JSON fields that start the response body: either
+/// `result`, or `error` and possibly `detail`.
 pub(super) fn describe(outcome: KeyOutcome) -> (StatusCode, &'static str) {
     match outcome {
         KeyOutcome::Created | KeyOutcome::Patched { is_created: true } => {

@@ -1,4 +1,5 @@
-//! `/level`: routes that read or raise the set of write kinds in use.
+//! `/level`: routes that read or raise the cluster's level, a number that says which kinds of write
+//! are in use.
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;

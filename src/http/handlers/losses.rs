@@ -1,4 +1,5 @@
-//! `/losses`: the route that dismisses the reports of lost data and dropped deletes.
+//! `/losses`: the route by which an operator dismisses the nodes' reports of lost writes, and of
+//! tombstones that were dropped although an absent member may need them.
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
@@ -8,7 +9,8 @@ use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::{audit, response};
 
-/// `DELETE /losses`: dismisses the reports at all members, and lists the members by outcome.
+/// `DELETE /losses`: asks all members to dismiss their reports of data loss. The response groups
+/// the members' addresses by the outcome of that request.
 pub(in crate::http) async fn dismiss(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let action = "dismiss the reports of losses".to_owned();
     let dismissal = audit::record(request, action, request.router().dismiss_losses()).await?;

@@ -79,8 +79,9 @@ pub(super) async fn measure(request: &Request<'_>) {
     metrics.response_bytes.set(as_gauge(unsent));
 }
 
-/// `GET /status`: the state of all members, and an assessment of the cluster's health. With the
-/// query `reports`, returns the members' raw reports instead, for `causet status`.
+/// `GET /status`: the state of all members, and an assessment of the cluster's health. If the query
+/// string is `reports`, returns each member's raw status report instead, which `causet status`
+/// uses.
 pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     measure(request).await;
     let poll = &request.shared().status_poll;
@@ -137,15 +138,16 @@ pub(in crate::http) async fn digest(request: &Request<'_>) -> Result<HttpRespons
     Ok(response::json(StatusCode::OK, &body))
 }
 
-/// `GET /internal/v1/survey`: summarizes which writes this node and each reachable member have, for
-/// `causet export`.
+/// `GET /internal/v1/survey`: returns a merged summary of the writes that this node and all
+/// reachable members have applied. `causet export` compares the summary with its snapshot to check
+/// that no write is missing.
 pub(in crate::http) async fn survey(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let survey = request.router().survey().await?;
     Ok(response::json(StatusCode::OK, &survey))
 }
 
-/// `GET /internal/v1/export`: a snapshot of this node's keys as JSON lines, for `causet export`.
-/// With the query `report`, a first line tells which writes the snapshot includes.
+/// `GET /internal/v1/export`: a snapshot of this node's keys as JSON lines, for `causet export`. If
+/// the query string is `report`, an extra first line tells which writes the snapshot includes.
 pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let start = export::snapshot(request.handle());
     let export = audit::record(request, "start an export".to_owned(), start).await?;

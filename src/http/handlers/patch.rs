@@ -95,8 +95,9 @@ pub(super) fn parsed_bytes(patch: &Patch) -> usize {
     patch.cell_count() * PARSED_PART_BYTES
 }
 
-/// Reserves memory for the patch of a single PATCH request, in its parsed form and as a write. The
-/// amount is capped at the size of the budget, so even a small budget admits one patch at a time.
+/// Reserves memory for the patch of a single PATCH request: for its parsed form, and for the write
+/// that is built from it. The amount is capped at the size of the whole budget for request bodies,
+/// so even a small budget admits one patch at a time.
 pub(super) fn reserve_alone(reservation: &Reservation<'_>, patch: &Patch) -> Result<(), ApiError> {
     if patch.is_increment() {
         return Ok(());
@@ -122,7 +123,7 @@ fn increment(amount: &RawValue, id: Option<&RawValue>) -> Result<Patch, String> 
 
 fn fields(json: &RawValue) -> Result<Patch, String> {
     let pairs = json::pairs(json, PARTS_MAX).map_err(|defect| format!("fields: {defect}"))?;
-    // The object as a whole must be a valid value.
+    // Check the nesting depth of the whole object, which is one more than that of its fields.
     Value::new(json.get()).ok_or_else(|| {
         format!(
             "fields: the object is nested deeper than {}",

@@ -11,9 +11,9 @@ use crate::http::response;
 use crate::security::tokens::Grants;
 use crate::service::{ServiceError, admin, catch_up, site};
 
-/// `GET /ready`: succeeds if the node is currently serving clients. With the query parameter
-/// `caught-up`, the node must also have caught up with its peers since its start. With `linked`,
-/// the node must not be cut off from its peers.
+/// `GET /ready`: succeeds if the node is currently serving clients. If the query has the parameter
+/// `caught-up`, the node must also have caught up with its peers since its start. If the query has
+/// `linked`, the node must not be cut off from its peers.
 ///
 /// Only a caller with the monitor grant is told why the node is not ready, because the reason names
 /// other members.

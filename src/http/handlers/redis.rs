@@ -1,4 +1,5 @@
-//! `/redis`: the routes that show this node's Redis port, and take over the queues of a lost site.
+//! `/redis`: one route reports the activity of this node's Redis port. The other lets this node's
+//! site (its group of nodes, such as a region) take over the queues of a failed site.
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
@@ -10,7 +11,7 @@ use crate::http::request::Request;
 use crate::http::{audit, json, response};
 use crate::service::site;
 
-/// `GET /redis`: returns the commands and clients of this node's Redis port.
+/// `GET /redis`: returns a report on the commands and clients that this node's Redis port serves.
 pub(in crate::http) async fn activity(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let may_see = |key: &str| request.caller.may(|it| it.may_see(key));
     let port = request.shared().redis.as_ref();
@@ -22,8 +23,8 @@ pub(in crate::http) async fn activity(request: &Request<'_>) -> Result<HttpRespo
     Ok(response::json(StatusCode::OK, &body))
 }
 
-/// `PUT /redis/take-over`: lets this node's site take over the queues of the lost site that the
-/// body names.
+/// `PUT /redis/take-over`: lets this node's site (its group of nodes, such as a region) take over
+/// the Redis queues of a failed site. The body names the failed site.
 pub(in crate::http) async fn take_over(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let lost = parse_site(&request.body).ok_or(ApiError::MalformedSite)?;
     let work = site::take_over(request.shared().site.as_ref(), &lost);

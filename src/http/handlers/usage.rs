@@ -1,4 +1,4 @@
-//! `GET /usage`: keys and bytes by prefix, over all shards.
+//! `GET /usage`: reports the number of keys and bytes for each key prefix, summed over all shards.
 
 use std::ops::Range;
 

@@ -32,7 +32,8 @@ pub(in crate::http) async fn add(request: &Request<'_>) -> Result<HttpResponse, 
 /// `DELETE /view`: removes a node from the view (the list of live nodes). The body names the node.
 pub(in crate::http) async fn remove(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let body = NodeBody::parse(&request.body)?;
-    // Guessing the meaning of `"true"` or `1` could forget a member that should be kept.
+    // Accept only a JSON boolean. A wrong guess at the meaning of `"true"` or `1` could make the
+    // cluster stop waiting for ("forget") a member that should be kept.
     let forget = match body.forget.map(RawValue::get) {
         None | Some("false") => false,
         Some("true") => true,

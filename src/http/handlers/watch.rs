@@ -1,4 +1,5 @@
-//! `GET /watch`: the changes to the keys with a prefix, as server-sent events.
+//! `GET /watch`: streams the changes to all keys that start with a given prefix, as server-sent
+//! events.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -23,8 +24,8 @@ pub(in crate::http) async fn watch(request: &Request<'_>) -> Result<HttpResponse
     let is_granted = grant_check(request, watch_request.query.prefix.clone());
     let permit = Rc::new(request.handle().permit_watch()?);
     let watch = request.router().watch(watch_request).await?;
-    // A client that stops reading keeps its connection, so the client must still count as a
-    // watcher.
+    // The connection also holds the watch's permit. A client that stops reading keeps its
+    // connection open, so it must go on counting against the limit on watchers.
     if let Some(connection) = request.http.conn_data::<ConnectionState>() {
         connection.allow_pauses(permit.clone());
     }

@@ -15,7 +15,8 @@ use crate::service::conversion;
 /// A comment line of the event stream, which tells the client that the watch is alive.
 const KEEP_ALIVE: &str = ":\n\n";
 
-/// Converts the raw Redis strings in `update` to their JSON form. Call this before rendering.
+/// Converts each value in `update` that is stored as a raw Redis string to JSON. Call this before
+/// [`render_within`], which expects only JSON values.
 pub(in crate::http) async fn print_strings(update: &mut WatchUpdate) {
     if let WatchEvent::Changes(changes) = &mut update.event {
         let values = changes
@@ -28,8 +29,8 @@ pub(in crate::http) async fn print_strings(update: &mut WatchUpdate) {
     }
 }
 
-/// Like [`render`], but counts the update's large values in `budget` until the last piece is taken.
-/// Returns `None` if the values do not fit into `budget`.
+/// Like [`render`], but counts the update's large values against `budget` until the returned
+/// iterator has yielded all of the text. Returns `None` if the values do not fit into `budget`.
 pub(in crate::http) fn render_within(
     update: WatchUpdate,
     budget: &ResponseBudget,

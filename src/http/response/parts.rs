@@ -46,7 +46,8 @@ impl BorrowMut<String> for JsonParts {
 }
 
 impl JsonParts {
-    /// Returns the bytes of `value` that [`JsonParts::push_value`] adds to the text.
+    /// Returns how many bytes [`JsonParts::push_value`] copies into `text`: the size of a small
+    /// `value`, and 0 for a large one, which is shared instead.
     pub(in crate::http) fn copied_bytes(value: &Value) -> usize {
         Some(value.size())
             .filter(|it| *it < SHARED_MIN_BYTES)

@@ -1,4 +1,4 @@
-//! A private certificate authority, for clusters that have no other authority.
+//! A private certificate authority, for operators who have no CA of their own.
 //!
 //! Its certificates have the extensions that strict verifiers require (RFC 5280 §4.2): key
 //! identifiers, key usages, and critical basic constraints. All keys are ECDSA P-256, which every
@@ -15,7 +15,8 @@ use crate::security::crypto;
 use crate::security::file::{FileError, TextFile};
 
 const AUTHORITY_LIFETIME: Duration = Duration::days(3650);
-/// Apple's systems refuse a server's certificate that is valid for more than 825 days.
+/// The validity period of a server's certificate. Apple's systems refuse one that is valid for more
+/// than 825 days.
 const SERVER_LIFETIME: Duration = Duration::days(730);
 /// Validity starts this long ago, so that a client with a slow clock accepts a new certificate.
 const BACKDATING: Duration = Duration::days(1);
@@ -34,7 +35,7 @@ pub struct Issued {
 #[error("cannot create a certificate: {0}")]
 pub struct IssueError(#[from] rcgen::Error);
 
-/// An authority that can sign certificates.
+/// A certificate authority (CA) with its private key, which can sign server certificates.
 #[expect(missing_debug_implementations, reason = "it holds a private key")]
 pub struct Authority(Issuer<'static, KeyPair>);
 

@@ -31,7 +31,8 @@ fn load(block: &Block<'_>) -> Result<Arc<dyn SigningKey>, FileError> {
     if block.label.starts_with("OPENSSH ") {
         return Err(block.error("this is a key for SSH, not the key of a certificate"));
     }
-    // The bytes decide between PKCS#8, PKCS#1 and SEC1, because some tools write the wrong label.
+    // Detect the format (PKCS#8, PKCS#1 or SEC1) from the decoded bytes, because some tools write
+    // the wrong PEM label.
     let der = PrivateKeyDer::try_from(block.decode()?).ok();
     let key = der.and_then(|der| crypto::provider().key_provider.load_private_key(der).ok());
     key.ok_or_else(|| {

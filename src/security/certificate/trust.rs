@@ -1,14 +1,18 @@
-//! The client's side of TLS with a server that was set up for OpenSSL, such as a Redis.
+//! The TLS client configuration for connecting to a server whose certificate was made with the
+//! `openssl` command, as is common for Redis servers.
 //!
-//! rustls checks every certificate that follows the rules of the web. OpenSSL's commands also make
-//! three other kinds, which `redis-cli` accepts and this module checks itself:
+//! rustls verifies certificates by the WebPKI rules. The `openssl` command makes three kinds of
+//! server certificate that break those rules. `redis-cli` accepts them, so this module verifies
+//! them itself:
 //!
-//! - `openssl req -x509` marks a server's certificate as an authority.
-//! - `openssl x509 -req` issues version 1, before OpenSSL 3.2.
-//! - Both name the server only in the subject's common name.
+//! - A certificate that is marked as a CA, as `openssl req -x509` makes it.
+//! - An X.509 version 1 certificate, as `openssl x509 -req` makes it before OpenSSL 3.2.
+//! - A certificate that names the server only in the subject's common name, and has no
+//!   `subjectAltName`. Both commands make such certificates.
 //!
-//! Such a certificate still needs proof of its key, and a chain to a trusted root in which each
-//! certificate passes the checks of OpenSSL.
+//! The server must still prove that it has the certificate's private key. The certificate must also
+//! have a chain to a trusted root, and each certificate in that chain must pass the checks that
+//! OpenSSL makes.
 
 mod constraints;
 
@@ -82,11 +86,11 @@ pub(crate) fn client_config(
     ))
 }
 
-/// Verifies a server's certificate with rustls, or by OpenSSL's rules if the certificate has an
-/// irregular form.
+/// Verifies a server's certificate with rustls. Falls back to OpenSSL's rules for the kinds of
+/// certificate that only OpenSSL accepts, such as those of X.509 version 1.
 #[derive(Debug)]
 struct Verifier {
-    /// The trusted root certificates. With `None`, any certificate is accepted.
+    /// The trusted root certificates. If this is `None`, any certificate is accepted.
     roots: Option<RootCertStore>,
     /// The certificates of `roots`, parsed for this module's own checks.
     trusted: Vec<Certificate>,
@@ -138,7 +142,8 @@ impl Verifier {
             if self.has_issued(subject, subject) {
                 break;
             }
-            // A renewed authority may be listed beside its expired predecessor.
+            // Try all matching issuers and prefer a valid one, because a renewed CA certificate may
+            // be listed beside its expired predecessor.
             let candidates = self.trusted.iter().chain(intermediates);
             let checked = candidates
                 .filter(|it| self.has_issued(it, subject))

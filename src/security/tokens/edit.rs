@@ -3,9 +3,11 @@
 //! The file is edited in place. A file that is replaced by a rename would lose its owner and ACL,
 //! and a container that has it as a bind mount would keep the old file, with the revoked token.
 //!
-//! An edit is still atomic, because it takes effect by the write of a single byte: the `#` that
-//! makes the entry's line a comment. The rest of the line changes only while that byte is on the
-//! disk. No other line ever moves, so a removed entry leaves a comment of the same length.
+//! An edit is still atomic, because it takes effect by the write of a single byte, the first of the
+//! entry's line. A removal sets that byte to `#`, which makes the line a comment. An addition
+//! appends the line as a comment, and then overwrites the `#`. The rest of the line changes only
+//! while the `#` is on the disk. No other line ever moves, so a removed entry leaves a comment of
+//! the same length.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
@@ -37,7 +39,8 @@ pub fn add(file: &FileSource, name: &str, grants: Grants) -> Result<String, File
 /// Like [`add`], but passes the token to `deliver` once the token's entry is durable.
 ///
 /// # Errors
-/// As for [`add`], and if `deliver` fails. The entry is then removed, because its token is lost.
+/// [`FileError`] in the same cases as [`add`], and also if `deliver` fails. The new entry is then
+/// removed again, because nobody has received its token.
 pub fn add_and_deliver<T>(
     file: &FileSource,
     name: &str,
@@ -166,7 +169,7 @@ impl LockedFile {
         self.file.sync_all()
     }
 
-    /// Makes the name of a new file durable.
+    /// Syncs the parent directory, so that a newly created tokens file survives a power failure.
     fn sync_directory(&self) -> io::Result<()> {
         let mut directory = fs::canonicalize(self.text.source().path())?;
         directory.pop();

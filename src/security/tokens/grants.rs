@@ -111,7 +111,7 @@ impl FromIterator<Grant> for Grants {
     }
 }
 
-/// The spelling in the tokens file. A prefix is a JSON string.
+/// Formats the grant as the tokens file spells it. A key prefix is written as a JSON string.
 impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let quoted = |prefix: &str| serde_json::Value::from(prefix);

@@ -23,7 +23,8 @@ const REASONS: [(HandshakeRefusal, &str, bool); 7] = [
     (HandshakeRefusal::TimedOut, "timeout", false),
 ];
 
-/// For each of the [`REASONS`], the refusals since the last report, and the limit on warnings.
+/// Holds two things for each of the [`REASONS`]: the number of refusals since the metrics were last
+/// updated, and a rate limiter for the logged warnings.
 #[derive(Debug)]
 pub(super) struct Refusals([(AtomicU64, LogLimiter); REASONS.len()]);
 

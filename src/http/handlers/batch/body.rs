@@ -1,7 +1,7 @@
 //! Parses the body of a batch. Each error names the entry, as in `writes[3]`.
 //!
-//! Unlike the body of a single request, a batch may have no unknown member: a misspelt `ttl` or
-//! `if-unchanged` would change the effect of many writes.
+//! An unknown JSON field is an error in a batch, although a GET, PUT or DELETE of one key ignores
+//! it. A misspelt `ttl` or `if-unchanged` would otherwise change the effect of many writes.
 
 use std::sync::Arc;
 
@@ -45,7 +45,8 @@ const PARSED_AT_ONCE_BYTES: usize = 256 << 10;
 /// The parsed body of `POST /batch/get`.
 pub(super) struct BatchRead {
     pub(super) keys: Vec<Key>,
-    /// True if the result for a value that was built by patches must include a `"patched"` field.
+    /// True if the client has asked for the `"patched"` field, which describes a value that was
+    /// built by patches: its type, its creation time and the like.
     pub(super) wants_forms: bool,
     /// The names of the fields or members that the client wants to check for in a collection.
     /// `None` if the client reads whole values.

@@ -1,5 +1,5 @@
-//! A batch read with `parts`, a list of field or member names. The response tells which of these
-//! names a collection contains, without building the collection's whole value.
+//! Handles a batch read whose body has `parts`, a list of field or member names. The response tells
+//! which of these names a Redis collection contains. The collection's whole value is never built.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::http::error::ApiError;
 use crate::http::request::Request;
 
 /// Builds the query that asks which of `labels` (field or member names) a collection contains.
-/// `keys` must be exactly one key of the Redis port.
+/// Fails unless `keys` holds exactly one key, and that key starts with `redis/`.
 pub(super) async fn selection(
     request: &Request<'_>,
     keys: &[Key],
@@ -36,7 +36,8 @@ pub(super) async fn selection(
     Ok(Selection::Queries([(key, vec![query])].into()))
 }
 
-/// Appends the JSON field `collection`, unless the key holds a string.
+/// Appends the JSON field `collection`: the collection's type and size, and which of the requested
+/// names it contains. Appends nothing if the key holds a string.
 pub(super) fn push_collection(body: &mut String, answers: &Value) {
     if let Some(answer) = Answer::split(answers).find(|it| it.head.kind != RedisType::String) {
         let has: Vec<bool> = answer.parts().map(|it| it.is_some()).collect();

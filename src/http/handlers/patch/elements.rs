@@ -1,4 +1,5 @@
-//! Parses the patches by which an import writes lists and streams.
+//! Parses the `list` and `stream` patches, with which `causet import` restores Redis lists and
+//! streams.
 //!
 //! A list element is identified by its index, and a stream entry by its ID and content. Applying
 //! the same patch twice therefore changes nothing.
@@ -14,7 +15,8 @@ use crate::core::write::element::{ElementKind, StreamId, imported_label};
 use crate::core::write::patch::{PARTS_MAX, Patch, part_tokens};
 use crate::http::json;
 
-/// Returns the canonical stored form of a string. Searches compare elements in this form.
+/// Converts the JSON text of a list element, or of a name or value in a stream entry, to the
+/// canonical form in which it is stored. Commands that search for an element compare this form.
 fn stored_form(json: &str) -> Value {
     JsonForm::of_content(&boxes::decode(json)).to_value()
 }

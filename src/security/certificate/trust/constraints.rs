@@ -14,7 +14,8 @@ use x509_cert::ext::pkix::{
 };
 use x509_cert::{Certificate, Version};
 
-/// The Netscape certificate type, a predecessor of the extended key usage, and its bit for servers.
+/// The OID of the Netscape certificate type extension, a predecessor of the extended key usage.
+/// `NETSCAPE_SERVER` is the bit in that extension that marks a TLS server.
 const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
 const NETSCAPE_SERVER: u8 = 0x40;
 
@@ -52,7 +53,8 @@ pub(super) fn check_server(certificate: &Certificate, now: UnixTime) -> Verdict 
 /// the issuer and the server's certificate.
 pub(super) fn check_issuer(certificate: &Certificate, depth: u8, now: UnixTime) -> Verdict {
     let fields = &certificate.tbs_certificate;
-    // X.509 version 1 has no extension that could mark a root as an authority.
+    // A self-issued certificate of X.509 version 1 counts as a CA, because that version has no
+    // extension that could mark it as one.
     let is_old_root = fields.version == Version::V1 && fields.issuer == fields.subject;
     let allows_depth = |it: BasicConstraints| it.path_len_constraint.is_none_or(|max| depth <= max);
     if !is_old_root && !of_authority(certificate).is_some_and(allows_depth) {
@@ -105,9 +107,9 @@ pub(super) fn names_another_issuer(subject: &Certificate, issuer: &Certificate) 
         || (named.authority_cert_serial_number).is_some_and(|it| it != issuer.serial_number)
 }
 
-/// False if the trust `settings` behind a `TRUSTED CERTIFICATE` exclude servers. The settings begin
-/// with an optional list of trusted purposes, and an optional list of rejected ones under the tag
-/// 0.
+/// False if the trust `settings` forbid using the certificate to verify servers. OpenSSL appends
+/// these settings to the certificate in a `TRUSTED CERTIFICATE` PEM block. They begin with two
+/// optional lists: the trusted purposes, and the rejected purposes (ASN.1 tag 0).
 pub(super) fn trusts_servers(settings: &[u8]) -> bool {
     let lists = Vec::<AnyRef>::from_der(settings).unwrap_or_default();
     lists.iter().all(|list| {
