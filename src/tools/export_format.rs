@@ -10,11 +10,12 @@
 //! | with `--output` | [`Marker::Begin`] | [`Marker::End`] |
 //! | failed | either of the above, if any | [`Marker::Failed`] |
 //!
-//! `Begin` promises an `End`, so a file that was cut off at a line break is detected too.
+//! A file that starts with `Begin` must end with `End`, so a file that was cut off at a line break
+//! is detected too.
 //!
-//! A release adds JSON members without a new format number, if earlier releases may ignore them. An
-//! export without markers has its warnings in its last key line, as [`WARNINGS_MEMBER`], because
-//! the programs that read such an export expect a key in every line.
+//! A new JSON member needs no new format number if earlier releases can safely ignore the member.
+//! An export without markers stores its warnings in the member [`WARNINGS_MEMBER`] of its last key
+//! line, because the programs that read such an export expect a key in every line.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -26,10 +27,12 @@ use crate::tools::admin::ClusterLayout;
 
 /// The format number that this release writes, and the highest that it reads.
 pub(super) const FORMAT: u32 = 1;
-/// The member of a key line that lists the reasons why the export may lack writes.
+/// The name of the JSON member in which an export without marker lines lists the reasons why the
+/// export may lack writes.
 pub(super) const WARNINGS_MEMBER: &str = "export-warnings";
 
-/// The time, cluster and key scope of an export. Releases before 0.3.0 record none.
+/// The time, cluster and key scope of an export. Exports from releases before 0.3.0 lack this
+/// information.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Origin {
     /// The start of the export, in the form of RFC 3339.
@@ -92,7 +95,7 @@ pub(super) enum Marker {
         keys: u64,
         /// The [`Checksum`] of those key lines, as 32 lower-case hex digits.
         xxh3: String,
-        /// The Unix time after the last key was read. Releases before 0.4.0 record none.
+        /// The Unix time after the last key was read. `None` in exports from releases before 0.4.0.
         #[serde(rename = "time-ms", default, skip_serializing_if = "Option::is_none")]
         time_ms: Option<u64>,
         /// The reasons why the export may lack writes.

@@ -70,8 +70,8 @@ impl AdminClient {
     }
 
     /// Fails if the node demands HTTPS or does not know the token, or if the TLS handshake fails.
-    /// The token needs no grant, because the node checks the scheme and the token before it finds
-    /// that the path has no route.
+    /// The check requests `/`, which has no route. Any known token passes, whatever its
+    /// permissions, because the node checks the scheme and the token before it looks for a route.
     pub(crate) async fn check_credentials(&self, node: &Endpoint) -> Result<(), AdminError> {
         match self.get(node, "/").await {
             // A generic 401 or 403 is ignored, because a proxy may refuse `/` and still pass other

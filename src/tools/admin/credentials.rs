@@ -39,7 +39,7 @@ impl Credentials {
         self
     }
 
-    /// Returns only the trusted certificates, for a server that must not get the token.
+    /// Returns these credentials without the token, for a server that must not receive the token.
     pub(crate) fn without_token(self) -> Self {
         Self {
             tls: self.tls,

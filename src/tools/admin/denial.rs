@@ -1,7 +1,9 @@
-//! Failures that concern credentials, each with its remedy.
+//! Explains authentication and authorization failures (denials), and tells the user how to fix
+//! each.
 //!
-//! A denial proves that a server is running, and another attempt would end in the same way. A
-//! command therefore neither retries it, nor counts the node as down.
+//! A denial is a refused token or a refused certificate. It proves that a server is running, and
+//! another attempt would fail in the same way. A command therefore neither retries the request nor
+//! counts the node as down.
 
 use super::response::Response;
 use crate::status::report::CredentialFailure;
@@ -30,7 +32,7 @@ pub(crate) struct Denial {
 pub(crate) enum DenialKind {
     /// The command has no token, or the node does not know the token.
     Token,
-    /// The node knows the token, and may serve other requests with it.
+    /// The node knows the token, but the token lacks the permission for this request.
     NotGranted,
     /// The node serves the route only over TLS.
     HttpsRequired,

@@ -9,8 +9,8 @@ use super::denial::Denial;
 use super::endpoint::Endpoint;
 use super::response::Response;
 
-/// A request fails once its replica has made no progress for this long. The longest wait that a
-/// replica grants by default is 30 s.
+/// A request fails once its replica has made no progress for this long. This exceeds 30 s, the
+/// longest time for which a replica holds a waiting request by default.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// The reason why a request was denied, or got no complete response.

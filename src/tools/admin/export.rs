@@ -1,4 +1,5 @@
-//! Reads a survey of the cluster's writes, and the export of one replica as a stream.
+//! The requests behind `causet export`: the survey, which tells which writes each member has, and
+//! the streamed export of one replica's keys.
 //!
 //! A replica sends a line `{"report": REPORT, "snapshot": BOOL}`, one JSON line for each key, and
 //! then a trailer line `{"end": COUNT}`. The trailer distinguishes a complete export from one that
@@ -78,7 +79,8 @@ impl AdminClient {
 impl ExportStream {
     /// Returns the next batch, or `None` at the end of a complete export. Fails if the stream ends
     /// without a trailer that matches the number of lines, or if the replica stalls during the
-    /// call. Meanwhile, `progress` gets the size of the unfinished line in bytes.
+    /// call. While a line is arriving, `progress` is called with the number of bytes received of
+    /// that line.
     pub(crate) async fn next_batch(
         &mut self,
         mut progress: impl FnMut(usize),

@@ -1,7 +1,8 @@
-//! Single requests to `/kvs/KEY` (contract §2) and `/batch/`, for `import`, `verify` and `demo`.
+//! Sends individual requests to `/kvs/KEY` (contract §2) and `/batch/`, for the commands `import`,
+//! `verify` and `demo`.
 //!
-//! The caller chooses the replica and the metadata, and gets every response that is not a denial.
-//! The client never retries.
+//! The caller chooses the replica and the causal metadata. The caller gets every response, except
+//! that status 401 or 403 becomes an error. The client never retries.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The facts about a cluster that an export records, and that an import compares.
+//! Reads a cluster's shard count and name. An export records both, and an import compares them with
+//! those of the target cluster.
 
 use serde::{Deserialize, Serialize};
 

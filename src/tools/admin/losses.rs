@@ -22,8 +22,8 @@ pub(crate) struct DismissOutcome {
 
 impl AdminClient {
     /// Asks `node` to dismiss all members' reports of lost data. Returns `None` if the node's
-    /// release lacks this route. The node waits for silent members, so the client's timeout does
-    /// not apply.
+    /// release lacks this route. The node waits for members that do not respond, so the client's
+    /// timeout does not apply.
     pub(crate) async fn dismiss_losses(
         &self,
         node: &Endpoint,

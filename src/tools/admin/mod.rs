@@ -1,12 +1,13 @@
 //! The HTTP client behind the operators' commands, such as `status`, `export` and `verify`.
 //!
-//! `AdminClient` has one typed method for each route that these commands call. It uses the
-//! connections of `causet-client`, but not that library's sessions. It never sends a request twice
-//! and never follows redirects: a command retries with a `Patience`. It needs a running tokio
-//! runtime.
+//! `AdminClient` has one typed method for each route that these commands call. The client uses the
+//! connection code of the `causet-client` library, but not that library's causal sessions. The
+//! client never sends a request twice and never follows redirects; a command that needs retries
+//! uses the retry policy `Patience`. The client needs a running tokio runtime.
 //!
 //! The client presents its [`Credentials`] on every request. A response with status 401 or 403
-//! never reaches a caller as a response: like a refused certificate, it becomes a `Denial`.
+//! never reaches a caller as a response: such a response becomes a `Denial` error, as does a
+//! refused certificate.
 //!
 //! The key commands, such as `get` and `put`, use the sessions of `causet-client` instead, because
 //! these commands need failover.
@@ -63,7 +64,8 @@ use crate::status::poll::ClusterResponses;
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request fails if its response body is longer than this. Exports are streamed and are exempt.
-/// The longest responses are digests, with about 55 bytes for each entry of a vector clock.
+/// The longest responses are those of `/internal/v1/digest`, which take about 55 bytes for each
+/// entry of a vector clock.
 const RESPONSE_MAX_BYTES: usize = 64 << 20;
 
 /// Sends operators' requests to any replica. Clones share one connection pool.
@@ -132,7 +134,7 @@ impl AdminClient {
         Rc::clone(nodes.entry(node.clone()).or_insert_with(new))
     }
 
-    /// Returns a request with the token, if there is one.
+    /// Starts building a request to `node`. The request carries the token, if the client has one.
     fn request(&self, method: Method, node: &Endpoint, path: &str) -> Builder {
         let request = Builder::new().method(method).uri(path);
         let request = request.header(HOST, node.to_string());
@@ -187,7 +189,7 @@ impl AdminClient {
     }
 
     /// Sends a request with an optional JSON body, and reads the whole response. An HTTP error
-    /// status is not treated as a failure, unless it is a denial.
+    /// status is not treated as a failure, except for 401 and 403.
     async fn send(
         &self,
         node: &Endpoint,

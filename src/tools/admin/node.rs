@@ -1,4 +1,5 @@
-//! The connections of a command to one node. `causet-client` opens them and times their requests.
+//! The connections of a command to one node. The library `causet-client` opens the connections and
+//! enforces the time limits of requests.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -76,7 +77,8 @@ impl NodeConnections {
         Ok((connection.begin(request, limits()).await?, connection))
     }
 
-    /// Keeps a connection whose response has been read to its end.
+    /// Returns a connection to the pool for reuse. Its last response must have been read to the
+    /// end.
     pub(super) fn keep(&self, connection: Connection) {
         self.idle.borrow_mut().push((Instant::now(), connection));
     }

@@ -1,7 +1,8 @@
-//! The pace and the deadline of all retries of the import and the export.
+//! The retry policy of the import and the export: the pause between attempts, and the time limit.
 //!
-//! A caller tells transient failures from fatal ones, and a [`Patience`] decides whether and when
-//! another attempt follows. A failure that has used up its time is final: no outer step retries it.
+//! The caller classifies each failure as transient or fatal, and a [`Patience`] decides whether and
+//! when another attempt follows. Once the time limit has passed, the failure is final: no enclosing
+//! operation retries it.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -25,7 +26,7 @@ const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
 /// The failure of one attempt, classified by whether a retry may succeed.
 pub(crate) enum AttemptError<E = String> {
-    /// A repetition may succeed. Writes may have been applied.
+    /// A retry may succeed. The failed attempt may have applied some writes.
     Transient(E),
     Fatal(E),
 }
@@ -41,7 +42,7 @@ impl AttemptError {
     }
 }
 
-/// How often the user is still to be told why the command is waiting.
+/// How often a retry policy prints the reason why the command is waiting.
 enum Notice {
     Never,
     Once,
@@ -109,7 +110,8 @@ impl Patience {
         self.since.is_none_or(|it| it.elapsed() < self.limit)
     }
 
-    /// Repeats `attempt` until it succeeds, fails for good, or has used up the time.
+    /// Repeats `attempt` until it succeeds, returns a fatal error, or fails after the time limit
+    /// has passed.
     pub(crate) async fn retry<T, E: Display>(
         &mut self,
         mut attempt: impl AsyncFnMut() -> Result<T, AttemptError<E>>,

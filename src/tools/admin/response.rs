@@ -35,8 +35,8 @@ impl Response {
         format!("{} {}", self.status, self.first_line())
     }
 
-    /// Returns up to 120 characters of the first line of the error text. Without an error text, the
-    /// first line of the body is used.
+    /// Returns up to 120 characters of the first line of the error text. If the body has no
+    /// `"error"` field, the first line of the body is used instead.
     pub(super) fn first_line(&self) -> String {
         let text = self.error_text().unwrap_or_else(|| self.body.clone());
         let line = text.lines().next().unwrap_or_default();

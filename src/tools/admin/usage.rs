@@ -21,7 +21,8 @@ pub(crate) struct CollectionSize {
 
 impl AdminClient {
     /// Sums up the usage of the keys with `prefix`, in several requests. After each request,
-    /// `progress` gets the number of keys so far. The client's timeout does not apply.
+    /// `progress` is called with the number of keys counted so far. The client's timeout does not
+    /// apply.
     pub(crate) async fn usage(
         &self,
         node: &Endpoint,

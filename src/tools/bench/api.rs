@@ -1,4 +1,5 @@
-//! The requests of each [`Api`], and the meaning of its responses.
+//! Builds the benchmark's HTTP requests for each supported server ([`Api`]), and interprets the
+//! responses.
 //!
 //! | | read | write | delete |
 //! |---|---|---|---|
@@ -6,7 +7,8 @@
 //! | webdis | `GET /GET/KEY` | `PUT /SET/KEY` | `GET /DEL/KEY` |
 //! | etcd | `POST /v3/kv/range` | `POST /v3/kv/put` | `POST /v3/kv/deleterange` |
 //!
-//! Reads of etcd are serializable: like those of the other two, they ask no other replica.
+//! Reads of etcd use its `serializable` mode, in which the server contacts no other replica. Reads
+//! of causet and webdis contact no other replica either.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -55,7 +57,8 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    /// Returns requests whose writes put `value`, which must need no escapes in a JSON string.
+    /// Returns a request builder whose writes store `value`. The value must need no escapes in a
+    /// JSON string.
     pub(super) fn new(api: Api, prefix: &str, value: String) -> Self {
         Self {
             api,
@@ -74,7 +77,7 @@ impl Requests {
         }
     }
 
-    /// Changes the kind of causet's writes, and the number of fields or members of each key.
+    /// Sets the kind of write that is sent to causet, and the number of fields or members per key.
     pub(super) fn writing(self, kind: WriteKind, members: usize) -> Self {
         let changes = Changes::new(kind, members, &self.value);
         Self { changes, ..self }
@@ -136,7 +139,8 @@ impl Requests {
         self.finish(out, sender.headers, body);
     }
 
-    /// Replaces `out` with causet's request that reads or writes all of these keys.
+    /// Replaces `out` with a batch request that reads or writes all `keys`. Only causet has batch
+    /// requests.
     pub(super) fn for_batch(
         &self,
         out: &mut Vec<u8>,
@@ -230,7 +234,8 @@ impl Api {
         match (self, status) {
             (Self::Causet, 404) => contains(body, b"Key does not exist"),
             (Self::Causet, 200) => !body.starts_with(br#"{"complete":false"#),
-            // An error of Redis comes as `{"SET":[false,"TEXT"]}`.
+            // webdis reports a Redis error with status 200 and a body such as
+            // `{"SET":[false,"TEXT"]}`.
             (Self::Webdis, 200) => !contains(body.get(..16).unwrap_or(body), b"\":[false,"),
             _ => matches!(status, 200 | 201),
         }

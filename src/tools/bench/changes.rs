@@ -1,8 +1,9 @@
-//! The change that each write makes to its key, as members of a JSON object.
+//! Builds the JSON members of a write request's body, which describe the change to the key.
 //!
-//! The fill gives an object all its fields, and a set all its members. The load then writes these
-//! fields or members again, one in each request. The size of a key thus stays the same however long
-//! a run takes. For touches, the fill puts a value.
+//! Before the measurement, the fill phase gives each object all its fields, and each set all its
+//! members. Each later request rewrites one of these fields or members, so the size of a key stays
+//! the same however long a run takes. If the benchmark measures TTL changes (`WriteKind::Touch`),
+//! the fill phase writes a plain value with a PUT.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -23,7 +24,8 @@ pub(super) struct Changes {
     /// The value to write, as a JSON string. Unless the keys are objects or sets, the string is
     /// preceded by `"value":`.
     text: String,
-    /// The number of the field or member that the next write of the load changes.
+    /// The number of the field or member that the next write changes, once the keys have their
+    /// initial values.
     next: Cell<usize>,
 }
 

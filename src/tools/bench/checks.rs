@@ -1,4 +1,5 @@
-//! The checks before a run writes its first key.
+//! Checks the servers before the benchmark writes its first key: each must speak the chosen API and
+//! accept the keys' length. If the run writes initial values, the key prefix must also be unused.
 
 use futures::{StreamExt, TryStreamExt, stream};
 

@@ -14,10 +14,11 @@ use crate::tools::admin::{NodeConnections, RequestError};
 /// The time limit for a request, including the opening of its connection.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A longer response fails its request, so that a server cannot exhaust the memory.
+/// A request fails if its response is longer than this, so that a server cannot exhaust the
+/// benchmark's memory.
 const RESPONSE_MAX_BYTES: usize = 128 << 20;
 
-/// The least free space in the buffer before a read.
+/// The minimum free space in the input buffer before each read from the socket.
 const READ_BYTES: usize = 2_048;
 
 /// A keep-alive HTTP connection with a time limit for each request.

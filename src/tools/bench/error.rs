@@ -1,4 +1,4 @@
-//! The reasons why a run cannot start or continue. Each displays as one line.
+//! The reasons why a benchmark cannot start or continue. Each displays as one line.
 
 use super::keys::NUMBER_DIGITS;
 use crate::tools::admin::{AdminError, Endpoint};

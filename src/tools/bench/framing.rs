@@ -6,7 +6,7 @@ use httparse::Status;
 
 const HEADERS_MAX: usize = 64;
 
-/// The reason why some bytes are not a response.
+/// The reason why the received bytes are not a valid HTTP response.
 pub(super) type Malformed = &'static str;
 
 /// Parses one response after another. It keeps its position between calls, so a long response is
@@ -120,7 +120,7 @@ impl ResponseParser {
     }
 }
 
-/// True if the comma-separated header value has `word`.
+/// True if `word` is an item of the comma-separated header value, ignoring case.
 fn lists(value: &[u8], word: &[u8]) -> bool {
     let mut items = value.split(|byte| *byte == b',');
     items.any(|item| item.trim_ascii().eq_ignore_ascii_case(word))

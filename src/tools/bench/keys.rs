@@ -6,13 +6,15 @@ use rand_distr::Zipf;
 
 use super::settings::Distribution;
 
-/// A key is the prefix and a number with this many digits, so all keys have the same length.
+/// A key consists of the benchmark's key prefix and a number with this many digits, so all keys
+/// have the same length.
 pub(crate) const NUMBER_DIGITS: usize = 16;
 
-/// The skew that YCSB uses, so that results can be compared with published ones.
+/// The exponent of the Zipf distribution. The YCSB benchmark uses the same value, so that results
+/// can be compared with published ones.
 const ZIPF_EXPONENT: f64 = 0.99;
 
-/// The kind of one request of a run.
+/// The kind of a request that the benchmark sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
     Read,
@@ -36,7 +38,8 @@ pub(crate) fn fresh_prefix() -> String {
     format!("bench-{:06x}/", rand::random_range(0..1_u32 << 24))
 }
 
-/// Returns the part of a key that follows the prefix.
+/// Returns a key's number as zero-padded decimal digits. In the key's name, these digits follow the
+/// prefix.
 pub(super) fn digits(mut key: usize) -> [u8; NUMBER_DIGITS] {
     let mut digits = [b'0'; NUMBER_DIGITS];
     for digit in digits.iter_mut().rev() {

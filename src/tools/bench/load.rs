@@ -1,8 +1,8 @@
 //! A phase of random reads and writes: the warm-up, or the measurement.
 //!
-//! In a closed loop, each session sends its next request as soon as it has a response. In an open
-//! loop, a [`Schedule`] releases the requests, and the session that has been idle longest takes
-//! one.
+//! By default, each session sends its next request as soon as it has a response (closed loop). If
+//! the user has set a request rate, a [`Schedule`] decides when each request is due (open loop),
+//! and the session that has been idle longest sends the request.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -65,7 +65,8 @@ impl Load {
         }
     }
 
-    /// Releases requests until the time is up or `is_stopped` is set, and then ends the phase.
+    /// Lets the sessions send each request when it is due. Ends the phase once its time is up or
+    /// `is_stopped` is set.
     pub(super) async fn pace(&self, is_stopped: &Cell<bool>) {
         let mut now = Instant::now();
         loop {
@@ -77,8 +78,8 @@ impl Load {
             now = Instant::now();
         }
         if self.schedule.is_some() {
-            // The requests that the last timer tick released get as much time to start as earlier
-            // ones.
+            // This pause gives the sessions time to send the requests that became due at the last
+            // timer tick. Otherwise these requests would count as unsent.
             sleep(TIMER_LAG_MAX).await;
         }
         self.backlog.close();
@@ -124,7 +125,7 @@ impl Load {
     }
 
     /// Waits for a request to send. Returns two times: the start of the request's measured latency,
-    /// and the present. Returns `None` once the phase has ended.
+    /// and the current time. Returns `None` once the phase has ended.
     async fn next_start(&self) -> Option<(Instant, Instant)> {
         let Some(schedule) = &self.schedule else {
             let now = Instant::now();

@@ -1,7 +1,7 @@
 //! The load generator of `causet bench`.
 //!
-//! A run checks the nodes, fills its keys, warms up, measures, and deletes the keys that it wrote.
-//! Each connection is one client session with at most one request in flight.
+//! A run checks the nodes, writes initial values to its keys, warms up, measures, and deletes the
+//! keys that it wrote. Each connection is one client session with at most one request in flight.
 //!
 //! The generator often shares its cores with the servers, and must still be able to overload them.
 //! It therefore runs on one thread, speaks HTTP/1.1 itself, and reuses its buffers.

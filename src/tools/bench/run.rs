@@ -1,7 +1,9 @@
-//! Takes all sessions through the phases of a run.
+//! Runs the phases of a benchmark in order: connect, write initial values, warm up, measure, and
+//! clean up.
 //!
-//! The clean-up deletes a key through every node that accepted a write of it. A delete through
-//! another node could arrive before that write, and leave the key behind.
+//! The clean-up deletes a key through every node that accepted a write to the key. A delete sent
+//! only to another node could arrive there before the replicated write, and the key would then
+//! survive.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -86,7 +88,8 @@ impl Bench {
         self.stop_signal.notify_one();
     }
 
-    /// Returns the current phase, and the number of requests in that phase so far.
+    /// Returns the current phase and its progress. The progress counts requests during the warm-up
+    /// and the measurement, and keys during the fill and the clean-up.
     pub(crate) fn progress(&self) -> (Phase, u64) {
         let requests = match &*self.load.borrow() {
             Some(load) => load.statistics.borrow().requests(),
@@ -175,7 +178,7 @@ impl Bench {
         self.enter(Phase::CleanUp, None);
         let bench = Rc::clone(self);
         let cleaned_up = in_each(sessions, async move |session| {
-            // A session ends at its first error, and the sessions of other nodes carry on.
+            // An error stops only this session, so the other sessions still delete their keys.
             while let Some(key) = session.node.next_to_delete() {
                 bench.start_key();
                 session.insist(Operation::Delete, key).await?;

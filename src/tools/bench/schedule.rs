@@ -1,22 +1,25 @@
-//! The start times of the requests of an open loop. All times count from the start of the phase.
+//! Computes the start times of requests that are sent at a fixed rate (an open-loop benchmark). All
+//! times count from the start of the phase.
 //!
 //! Request `i` is due at `i / rate` seconds, whether or not earlier requests have been answered.
 //! Its latency includes any wait for a free connection, so a stalled server shows in the latency of
 //! every request that it delays.
 //!
 //! The timer ticks once a millisecond, and each tick releases the requests that have become due.
-//! The server did not cause the wait for that tick, so latency counts from the tick. A tick that is
-//! later than [`TIMER_LAG_MAX`] means an overloaded generator, and that excess is not hidden.
+//! The server did not cause the wait for that tick, so latency counts from the tick. If a tick is
+//! more than [`TIMER_LAG_MAX`] late, the load generator is overloaded, and the delay beyond that
+//! limit does count as latency.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The most by which a timer tick is normally late. The timer rounds a deadline up to a
-/// millisecond, and the system call that waits rounds it up again.
+/// The longest normal delay of a timer tick. The timer rounds a deadline up to a millisecond, and
+/// the system call that waits rounds it up again.
 pub(super) const TIMER_LAG_MAX: Duration = Duration::from_millis(2);
 
-/// The most timer ticks that are remembered, which bounds the memory. A request from a forgotten
-/// tick has waited for a second, and its latency counts from the time at which it was due.
+/// The most timer ticks that are remembered, which bounds the memory. If the tick that released a
+/// request has been forgotten, the request has waited for at least a second. Its latency then
+/// counts from its due time instead of the tick.
 const TICKS_MAX: usize = 1_000;
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;

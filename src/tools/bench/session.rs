@@ -20,7 +20,8 @@ use crate::tools::admin::{
 /// sessions of a node that is down would spin.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 
-/// A session rebuilds its headers this often, to follow a token file that changes.
+/// A session rebuilds its headers this often, so that it picks up a new token if the token file
+/// changes.
 const HEADERS_LIFETIME: Duration = Duration::from_secs(1);
 
 /// The state that the sessions of one node share.
@@ -106,8 +107,8 @@ impl Session {
         opened.map_err(|cause| self.error(cause))
     }
 
-    /// Sends one request, and records in `self.node` whether the key needs to be cleaned up. With a
-    /// `batch`, the request has that many consecutive keys.
+    /// Sends one request, and records in `self.node` whether the key needs to be cleaned up. If
+    /// `batch` is `Some(n)`, the request is a batch of `n` consecutive keys, starting at `key`.
     pub(super) async fn send(
         &mut self,
         operation: Operation,
@@ -147,7 +148,8 @@ impl Session {
         result
     }
 
-    /// Repeats a request until it is served, for at most [`REQUEST_TIMEOUT`].
+    /// Sends a request, and repeats it while the server responds with 503, for at most
+    /// [`REQUEST_TIMEOUT`]. Any other failure is returned at once.
     pub(super) async fn insist(
         &mut self,
         operation: Operation,
@@ -170,7 +172,7 @@ impl Session {
         Ok(())
     }
 
-    /// Returns whether any key starts with the prefix.
+    /// Returns whether any key on the server starts with the benchmark's key prefix.
     pub(super) async fn finds_keys(&mut self) -> Result<bool, BenchError> {
         let mut cursor = None;
         let mut deadline = Instant::now() + REQUEST_TIMEOUT;
@@ -198,7 +200,7 @@ impl Session {
         self.connection.response().status
     }
 
-    /// Returns a copy of the last response, for a message.
+    /// Returns a copy of the last response, for use in an error message.
     pub(super) fn response(&self) -> Response {
         let body = String::from_utf8_lossy(&self.connection.response().body).into_owned();
         Response {
@@ -240,8 +242,8 @@ impl Session {
         }
     }
 
-    /// Returns true if the request was served. If the request is worth repeating, pauses and
-    /// returns false.
+    /// Returns true if the request was served. If the server responded with 503 and there is time
+    /// for a retry, pauses and returns false. Fails otherwise.
     async fn conclude(
         &self,
         result: Result<Reply, RequestError>,

@@ -1,4 +1,4 @@
-//! The description of a run.
+//! The settings of one benchmark run.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ pub(crate) struct Settings {
     pub(crate) connections: usize,
     pub(crate) warmup: Duration,
     pub(crate) duration: Duration,
-    /// The fixed number of requests per second (open loop). With `None`, each session sends as soon
-    /// as it has a response (closed loop).
+    /// The fixed number of requests per second (open loop). If this is `None`, each session sends
+    /// as soon as it has a response (closed loop).
     pub(crate) rate: Option<u64>,
     pub(crate) read_percent: u32,
     pub(crate) write_kind: WriteKind,
@@ -23,7 +23,8 @@ pub(crate) struct Settings {
     pub(crate) members: usize,
     /// The number of distinct keys. At least 1.
     pub(crate) keys: usize,
-    /// The number of keys in each request of the load, or `None` without batches. At most `keys`.
+    /// The number of keys in each batch request, at most `keys`. `None` if the benchmark sends
+    /// single-key requests.
     pub(crate) batch: Option<usize>,
     pub(crate) distribution: Distribution,
     pub(crate) value_bytes: usize,

@@ -7,8 +7,8 @@ use hdrhistogram::Histogram;
 
 use super::keys::Operation;
 
-/// The most distinct reasons for failures that are counted apart. Further reasons share one count,
-/// because a server may send any number of different texts.
+/// The maximum number of failure reasons that get a count of their own. Further reasons share one
+/// count, because a server may send any number of different texts.
 const REASONS_MAX: usize = 10;
 const OTHER_REASONS: &str = "other reasons";
 
@@ -74,7 +74,7 @@ impl Statistics {
     }
 }
 
-/// A histogram of latencies in microseconds, exact to three digits.
+/// A histogram of latencies in microseconds, with a precision of three significant digits.
 #[derive(Debug)]
 pub(crate) struct Latencies(Histogram<u64>);
 

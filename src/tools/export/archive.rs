@@ -1,8 +1,8 @@
-//! A directory of regular exports, which keeps the newest few.
+//! Manages a directory of periodic exports: names each new file, and deletes the oldest files.
 //!
-//! An export with warnings, as during a partition, is marked as partial. The newest export that is
-//! not partial is always kept, so a long outage cannot displace the last export that has every
-//! region.
+//! An export that has warnings, for example because of a network partition, is marked as partial in
+//! its file name. The newest export that is not partial is always kept, so a long outage cannot
+//! displace the last export that has the writes of every region.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};

@@ -1,7 +1,9 @@
-//! Writes the keys of the Redis port as commands for `redis-cli --pipe`.
+//! Converts the exported keys that belong to causet's Redis port into commands for
+//! `redis-cli --pipe`.
 //!
-//! That program takes any end of its input for a success. The first command therefore sets a key
-//! that only the last one deletes, and a failure ends the output with a command that Redis refuses.
+//! `redis-cli` reports success even if its input is cut off. To make an incomplete export visible,
+//! the first command sets a marker key that only the last command deletes. A failed export also
+//! ends with a command that Redis refuses.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -31,7 +33,7 @@ struct KeyLine<'a> {
     value: &'a RawValue,
     /// The time at which the key expires, in seconds since 1970.
     expires: Option<f64>,
-    /// `None` except for a list or a stream.
+    /// `"list"` or `"stream"` if the key is a Redis list or stream, and otherwise `None`.
     #[serde(rename = "redis-type")]
     redis_type: Option<&'a str>,
 }

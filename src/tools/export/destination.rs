@@ -1,4 +1,4 @@
-//! Opens the place that an export goes to, and makes a finished export durable.
+//! Opens the file or stream that an export is written to, and makes a finished export durable.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
@@ -33,7 +33,8 @@ impl Destination {
             return Self::stdout();
         }
         match fs::metadata(path) {
-            // `/dev/stdout` may lead to a regular file, which the shell has open.
+            // A path such as `/dev/stdout` may lead to the regular file to which standard output is
+            // redirected. That file is written through standard output instead of being replaced.
             Ok(existing) if is_same_file(&existing, io::stdout()) => Self::stdout(),
             Ok(existing) if !existing.is_file() => {
                 File::options().write(true).open(path).map(Self::Stream)
@@ -53,8 +54,8 @@ impl Destination {
         Ok(Self::Replacement { file, path })
     }
 
-    /// True if standard error goes to the same place as the export, as under a terminal or after
-    /// `2>&1`.
+    /// True if standard error goes to the same place as the export, for example if both go to a
+    /// terminal or the shell has applied `2>&1`.
     pub(super) fn is_shared_with_stderr(&self) -> bool {
         let metadata = self.file().metadata();
         metadata.is_ok_and(|own| is_same_file(&own, io::stderr()))

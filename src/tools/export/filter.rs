@@ -1,4 +1,4 @@
-//! Leaves out the key lines that are outside an export's scope.
+//! Removes from an export the keys that `--prefix`, `--exclude` or the output format leave out.
 
 use super::output::OutputFormat;
 use crate::redis::{is_abbreviated, portable};

@@ -1,8 +1,8 @@
 //! Writes all keys of a running cluster as JSON lines, or as [`commands`] for Redis.
 //!
-//! The export first takes a [`survey`] of the writes that the reachable members have. It then reads
-//! each shard from a [`source`] that has all these writes. The [`output`] says whether the export
-//! is complete.
+//! The export first asks the reachable members which writes they have ([`survey`]). It then reads
+//! each shard from a replica that has all these writes ([`source`]). The [`output`] is written so
+//! that a reader can tell a complete export from an incomplete one.
 
 mod archive;
 mod commands;
@@ -37,7 +37,7 @@ const LONG_LINE_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct ExportSummary {
     pub(crate) keys: u64,
-    /// The number of keys outside the scope.
+    /// The number of keys that `--prefix`, `--exclude` or the output format left out.
     pub(crate) left_out: u64,
     /// The prefixes of `--prefix` and `--exclude` that matched no key.
     pub(crate) unused_prefixes: UnusedPrefixes,
@@ -46,8 +46,8 @@ pub(crate) struct ExportSummary {
     pub(crate) is_partial: bool,
 }
 
-/// Writes the keys of all shards that are in `scope`. With `requires_all`, any reason why the
-/// export may lack writes is a failure.
+/// Writes the keys of all shards that are in `scope`. If `requires_all` is true, the export fails
+/// instead of warning when it may lack writes, for example because a member is down.
 pub(crate) async fn export(
     target: &Target,
     output: &Output,
@@ -107,8 +107,8 @@ pub(crate) async fn export(
         )
     });
     exporter.report(warnings.collect()).await?;
-    // Lost data is only a warning, even with `requires_all`, because the export has all writes that
-    // still exist.
+    // Lost data is only a warning, even if `requires_all` is true, because the export has all
+    // writes that still exist.
     for shard in client.shards_with_losses(node).await.unwrap_or_default() {
         let warning = format!(
             "shard {shard} has lost data in the last days: unless it was restored, only an earlier \
@@ -167,8 +167,8 @@ impl Exporter<'_> {
         patience.announced()
     }
 
-    /// Records `warnings`, the reasons why the export may lack writes. With `requires_all`, any
-    /// warning is an error instead.
+    /// Records `warnings`, the reasons why the export may lack writes. If `requires_all` is true,
+    /// any warning is an error instead.
     async fn report(&mut self, warnings: Vec<String>) -> Result<(), ExportError> {
         if self.requires_all && !warnings.is_empty() {
             return Err(ExportError::NotAll(warnings.join("; ")));

@@ -1,11 +1,11 @@
 //! Writes the lines of an export, so that an incomplete export never looks complete.
 //!
-//! A failure ends the output with a marker. A killed process cannot write one, so the end of the
-//! latest line is always held back: the output then stops in the middle of a line, which `import`
-//! refuses too.
+//! A failed export ends with a failure marker line. A killed process cannot write that marker, so
+//! the last bytes of the latest line are always held back. The output of a killed export thus stops
+//! in the middle of a line, and `import` refuses it too.
 //!
-//! The writes run on a thread of their own. A paused reader blocks the writes, but must not keep
-//! the command from handling a signal.
+//! The writes run on a thread of their own. A write blocks if the process that reads the output has
+//! paused, and the command must still be able to handle signals then.
 
 use std::io;
 use std::path::Path;
@@ -55,8 +55,8 @@ enum Command {
 }
 
 impl Output {
-    /// Opens `path`, the argument of `--output`, or standard output if there is none. Only an
-    /// export with `--output` gets the begin and end markers that prove an export complete.
+    /// Opens `path`, the argument of `--output`, or standard output if there is none. The begin and
+    /// end marker lines, which prove an export complete, are written only if `path` is `Some`.
     pub(crate) fn open(path: Option<&Path>, format: OutputFormat) -> Result<Self, ExportError> {
         let name = path.filter(|path| *path != "-");
         let name = name.map_or("standard output".to_owned(), |it| it.display().to_string());
@@ -209,8 +209,8 @@ impl LineWriter {
             let lines = lines.split_inclusive(|byte| *byte == b'\n');
             lines.for_each(|line| checksum.add_line(line));
         }
-        // A line break stays pending in case the write fails in the middle of a line, because the
-        // failure marker must start on a line of its own.
+        // `pending` holds a line break during the write. If the write fails in the middle of a
+        // line, that line break makes the failure marker start on a line of its own.
         let mut bytes = std::mem::replace(&mut self.pending, b"\n".to_vec());
         bytes.extend(lines);
         let held_back = bytes.split_off(bytes.len().saturating_sub(HELD_BACK_BYTES));

@@ -102,8 +102,8 @@ impl Sources<'_> {
         slots: &SlotSet,
     ) -> Result<ExportStream, SourceRefusal> {
         let endpoint = self.endpoint(owner);
-        // The shard map is checked before and after the request. The node takes its snapshot in
-        // between, and therefore under the expected map.
+        // The shard map is checked before and after the request. The node takes the snapshot for
+        // the export between the two checks, so the snapshot follows the expected map.
         let status = self.check_map(&endpoint).await?;
         let export = self.client.export(&endpoint).await;
         let (report, stream) = export.map_err(|error| self.explain(error.into(), &status))?;

@@ -1,8 +1,9 @@
-//! Finds out which writes an export must hold (protocol §17).
+//! Finds out which writes an export must contain, by asking all members which writes they have.
+//! This step is called the survey (protocol §17).
 //!
-//! The selected node asks the other members, so the command works even if it can reach only the
-//! selected node. The command itself asks the members that the node cannot reach, so the command
-//! also works through a node that is cut off.
+//! The node that the user selected asks the other members, so the command works even if it can
+//! reach only that node. The command directly asks any member that the selected node cannot reach,
+//! so the command also works if the selected node is partitioned from the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Writes the keys of an export into a running cluster. [`live`] copies a running Redis instead.
 //!
-//! The import reads its input twice. The first pass ([`check`]) refuses an incomplete export or a
-//! foreign format before any key is written, and finds repeated keys. The second pass
+//! The import reads its input twice. The first pass ([`check`]) refuses an incomplete export or an
+//! unsupported format before any key is written, and finds repeated keys. The second pass
 //! ([`mod@write`]) sends the keys in batches. Both passes stream the input.
 //!
 //! | module | job |
@@ -45,9 +45,10 @@ use crate::tools::admin::{Target, with_hint};
 pub(crate) struct ImportOptions {
     /// The format of the input. `None` if it is guessed from each entry's members.
     pub(crate) format: Option<Format>,
-    /// Only the keys of these shards are written. Empty for all.
+    /// Only the keys of these shards are written. If the list is empty, all shards are selected.
     pub(crate) shards: Vec<ShardId>,
-    /// Only the keys with these prefixes are written. Empty for all.
+    /// Only the keys with these prefixes are written. If the list is empty, keys are not filtered
+    /// by prefix.
     pub(crate) prefixes: Vec<String>,
     /// True if no existing key is overwritten.
     pub(crate) only_missing: bool,
@@ -126,8 +127,8 @@ async fn run_passes(
     input.check_unchanged()
 }
 
-/// Warns if an owner of a selected shard is down. Under `--merge`, returns an error instead. The
-/// keys that only this owner has would seem to be missing, and the import would replace them.
+/// Warns if an owner of a selected shard is down. If `--merge` is given, returns an error instead.
+/// The keys that only this owner has would seem to be missing, and the import would replace them.
 async fn check_owners(target: &Target, options: &ImportOptions) -> Result<(), String> {
     let status = target
         .client()

@@ -13,7 +13,7 @@ const LISTED_LINES_MAX: u64 = 10;
 pub(super) enum ImportOutcome {
     Written {
         is_new: bool,
-        /// True if the write has reached fewer replicas than the node requests.
+        /// True if the write has reached fewer replicas than the node's `--replicas` asks for.
         lacks_copies: bool,
     },
     /// A later entry has the same key. Nothing was written.
@@ -24,8 +24,8 @@ pub(super) enum ImportOutcome {
     Kept,
     /// The key exists, but may be the partial value of an interrupted import. Holds the key.
     KeptInDoubt(String),
-    /// The key exists, but patches have created it anew since the export, and it lacks parts of the
-    /// exported value. Holds the key and a description of those parts. Nothing was written.
+    /// The key exists but lacks parts of the exported value, because a patch has recreated the key
+    /// since the export. Holds the key and a description of those parts. Nothing was written.
     KeptIncomplete(String, String),
     /// The key exists, and could not be compared with the entry for this reason. Nothing was
     /// written.

@@ -1,5 +1,5 @@
-//! Runs the checks that follow the load. It reads the final state of every node, tests that every
-//! node serves every session, and deletes the run's keys.
+//! Runs the checks that follow the clients' random requests. This module reads the final state of
+//! every node, tests that every node serves every session, and deletes the run's keys.
 
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use crate::checker::merges::MergedValue;
 use crate::checker::{Absence, FinalState, Held};
 use crate::tools::admin::{Endpoint, KeyRequest, RequestError};
 
-/// If the nodes disagree, the check waits this long before it reads all keys again.
+/// The pause before all keys are read again because the nodes disagree, or before a refused final
+/// read is repeated.
 const REREAD_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time limit for reading or deleting all keys at one node. Both normally take far less.
@@ -203,9 +204,9 @@ pub(super) async fn read_with_each_session(run: &Run<'_>, unread: &[usize]) -> F
     final_reads
 }
 
-/// Repeats a refused read until its wait is over. Only a refusal after that time shows that the
-/// node lacks writes: an earlier refusal comes from a node that is overloaded, or cannot reach an
-/// owner for a moment.
+/// Sends a final read, and repeats it for up to [`FINAL_READ_WAIT_S`] seconds while it is refused.
+/// Only a refusal after that time shows that the node lacks writes. An earlier refusal may mean
+/// that the node is overloaded, or briefly cannot reach a replica of the key.
 async fn read_patiently(
     run: &Run<'_>,
     history: usize,

@@ -1,7 +1,8 @@
 //! Decides whether a run may send PATCH requests.
 //!
-//! The first PATCH raises a cluster's level, after which its nodes cannot go back to a release
-//! without PATCH. A run must not take that step unless its operator asks for it.
+//! The first PATCH raises a cluster's level (the set of write kinds in use), after which the nodes
+//! cannot go back to a release without PATCH. A run must not take that step unless its operator
+//! asks for it.
 
 use std::fmt;
 

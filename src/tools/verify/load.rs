@@ -161,8 +161,8 @@ impl Workload<'_, '_> {
         let histories = self.run.recorders.len();
         let other = rng.random_range(0..plan.clients);
         let source = match (rng.random_range(0..100), client % 4) {
-            // Every fourth client often starts a new session. With few dependencies, such a client
-            // is rarely refused, so it observes faults that refusals hide from other clients.
+            // Every fourth client often starts a new session. Such a client has few dependencies
+            // and is rarely refused, so it observes faults that refusals hide from other clients.
             (70.., 3) => MetadataSource::Fresh,
             (0..70, _) => MetadataSource::Own,
             (70..80, _) => MetadataSource::Borrowed(other),
@@ -185,7 +185,8 @@ impl Workload<'_, '_> {
             // A request that merges two clients' metadata is always a GET.
             (_, MetadataSource::Merged(_)) | (0..44, _) => Verb::Get,
             (44..50, _) => Verb::Snapshot,
-            // Odd keys are never deleted, so no delete can explain their disappearance.
+            // Keys with an odd index are never deleted. If such a key disappears, the checker thus
+            // knows that no delete was the cause.
             (92.., _) if key % 2 == 0 => Verb::Delete,
             _ => Verb::Put,
         };

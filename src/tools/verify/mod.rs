@@ -2,8 +2,9 @@
 //! and [`checker`] then checks the recorded history.
 //!
 //! This module relies only on the public API (contract §2). It treats metadata as opaque and knows
-//! nothing about how replicas work, so it can test any store with the same API. The causal order
-//! comes from the metadata that requests pass on. Wall-clock times appear only in the report.
+//! nothing about how replicas work, so it can test any store with the same API. The causal order is
+//! derived from which response's metadata each request carried. Wall-clock times appear only in the
+//! report.
 //!
 //! Checking takes time and memory quadratic in the length of a history. A long run is therefore
 //! split into several histories, which are recorded concurrently and have separate keys and
@@ -14,8 +15,8 @@
 //! [`checker::merges`] checks their responses as they arrive.
 //!
 //! This module injects no faults. The operator may kill, pause or partition replicas during a run;
-//! a refused request is never a violation. A denial, such as for a token that was removed, is no
-//! violation either: it ends the run, and only the history up to then is checked.
+//! a refused request is never a violation. A rejected token or certificate is no violation either:
+//! the rejection ends the run, and only the history up to then is checked.
 
 mod final_checks;
 mod level;
@@ -58,7 +59,7 @@ const KEY_PREFIX: &str = "verify-";
 /// A node that does not accept a connection within this time is treated as down. At a round trip of
 /// 600 ms, the limit leaves room for a slow lookup, a TLS handshake or one lost packet.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The run is abandoned if no node has responded within this time.
+/// The run does not start if no node has responded within this time.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_RESPONSE_RETRY: Duration = Duration::from_millis(100);
 

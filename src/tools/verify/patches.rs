@@ -1,7 +1,8 @@
 //! The part of the load that increments counters and changes sets.
 //!
 //! These requests have keys and sessions of their own, so the recorded histories hold only GETs,
-//! PUTs and DELETEs. The requests keep the rules of [`crate::checker::merges`].
+//! PUTs and DELETEs. The requests obey the restrictions that their checker,
+//! [`crate::checker::merges`], relies on.
 
 use std::rc::Rc;
 
@@ -36,7 +37,8 @@ struct Session {
 #[derive(Debug, Clone, Default)]
 struct Client {
     session: Session,
-    /// The key and the request with which the client must continue its session.
+    /// The key and action of a follow-up request that the client must send next, in the same
+    /// session. `None` if the next request is chosen at random.
     next: Option<(String, MergeAction)>,
 }
 
@@ -46,7 +48,8 @@ struct PlannedPatch {
     key: String,
     action: MergeAction,
     session: Session,
-    /// The metadata of a second session, which goes in a header.
+    /// The causal metadata of a second session. It is sent in a header, and the replica merges it
+    /// with the metadata of `session`.
     merged: Option<Rc<str>>,
     wait_s: Option<u64>,
 }
@@ -127,8 +130,8 @@ impl PatchLoad {
         let name = format!("n{}", self.names);
         let counter = rng.random_range(0..COUNTERS);
         let set = rng.random_range(0..SETS);
-        // Increments of even-numbered counters get no ID, so these counters test the replicas'
-        // running totals alone.
+        // Increments of even-numbered counters get no ID, so these counters test only the
+        // per-writer totals, without deduplication by ID.
         let has_id = counter % 2 == 1 && rng.random_bool(0.5);
         let counter = self.counters[counter].clone();
         let set = self.sets[set].clone();

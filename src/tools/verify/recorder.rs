@@ -39,7 +39,7 @@ pub(super) enum Verb {
     Put,
     Get,
     Delete,
-    /// A batch read of the key and the next few.
+    /// A batch read of the chosen key and the keys with the next few indexes.
     Snapshot,
 }
 

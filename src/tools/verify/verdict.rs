@@ -120,8 +120,8 @@ impl Verdict {
         !self.has_faults(allow_lost) && self.is_conclusive() && is_complete
     }
 
-    /// True if the run found a fault. With `allow_lost`, lost writes are not faults, and neither
-    /// are clients that depend on lost writes and are refused at every node.
+    /// True if the run found a fault. If `allow_lost` is true, lost writes are not faults, and
+    /// neither are clients that depend on lost writes and are refused at every node.
     pub fn has_faults(&self, allow_lost: bool) -> bool {
         let lost = self.lost() > 0 || self.final_reads.stranded > 0;
         let mut merge_faults = self.merges.iter().flat_map(|it| it.violations.keys());
@@ -133,7 +133,7 @@ impl Verdict {
             || merge_faults.any(|kind| !(allow_lost && kind.is_loss()))
     }
 
-    /// True if the run was to check counters and sets, but no patch was acknowledged.
+    /// True if the run was meant to check counters and sets, but no patch was acknowledged.
     pub fn lacks_patches(&self) -> bool {
         self.merges.as_ref().is_ok_and(|it| !has_patches(it))
     }

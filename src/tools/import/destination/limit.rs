@@ -1,8 +1,9 @@
-//! Finds out whether a key or a body is within a limit of the replica, without writing anything.
+//! Finds out whether a key's length or a request body's size is within the replica's limit, without
+//! writing anything.
 //!
-//! A probe of the same size shows whether an entry fits. Far beyond the limit on bodies, the
-//! replica closes the connection before the client can read the refusal. Each probe is therefore at
-//! most twice as large as an allowed one.
+//! A probe is a request of the size in question that cannot write. If a body far exceeds the limit,
+//! the replica closes the connection before the client can read the refusal. The probes therefore
+//! start small, and each is at most twice as large as the largest size allowed so far.
 
 use super::probe::{ProbeError, Prober, SMALL_PROBE_MAX, start_of};
 use crate::config::Limits;
@@ -37,8 +38,8 @@ impl Limit {
     }
 
     /// True if `size` is within the limit. Sends probe requests only if `size` lies between the
-    /// largest size allowed and the smallest size refused so far. The probes use the start of
-    /// `key`, because the token may not cover any other key.
+    /// largest size allowed and the smallest size refused so far. The probes address a prefix of
+    /// `key`, because the token may lack permission for unrelated keys.
     pub(crate) async fn allows(
         &mut self,
         size: usize,

@@ -1,10 +1,11 @@
-//! The node that takes the keys, and the facts about it that the import learns without a write.
+//! The node that the import writes to, and the limits of that node. The import discovers the limits
+//! by probes: requests that cannot write.
 //!
 //! | module | job |
 //! |---|---|
 //! | [`probe`] | requests that show whether the node would accept an entry |
 //! | [`limit`] | finds a limit with few probes |
-//! | [`capacity`] | the level and the limit on bodies, which all entries share |
+//! | [`capacity`] | caches the cluster's level and its size limit for request bodies |
 
 pub(super) mod capacity;
 pub(super) mod limit;
@@ -24,7 +25,8 @@ pub(super) struct Destination {
     pub(super) node: Endpoint,
     /// True if no existing key is overwritten.
     pub(super) only_missing: bool,
-    /// True under `--merge`, where existing fields are not overwritten either.
+    /// True if `--merge` is given. The import then adds missing parts to existing keys, but
+    /// overwrites no existing field.
     pub(super) merges: bool,
     pub(super) capacity: Rc<Capacity>,
 }
@@ -44,7 +46,8 @@ impl Destination {
 
     /// Returns the JSON members for a forced delete of `key`. The delete fails unless the store has
     /// room for the collection that replaces the key. The collection has `parts` fields or members,
-    /// and `text_bytes` of JSON. An older node gets the forced delete without that check.
+    /// and `text_bytes` of JSON. If the node's release lacks this check, the result is a forced
+    /// delete without the check.
     pub(super) async fn room_members(
         &self,
         key: &str,
@@ -58,7 +61,8 @@ impl Destination {
             .checks_room
             .get_or_try_init(|| prober.checks_room(key));
         // `room` is left out only for a node that is known not to support it. If the probe failed,
-        // the write itself meets the same failure or is refused.
+        // `room` is sent anyway: the write then either fails as the probe did, or is refused by a
+        // node without that support.
         if checks_room.await.is_ok_and(|it| !it) {
             return r#""force":true"#.to_owned();
         }

@@ -1,9 +1,9 @@
 //! Requests that show whether the replica would accept an entry, and that never write.
 //!
 //! The replica checks the token first, then the size of the body, then the value, and the length of
-//! the key last. A PUT without a value therefore tests the first two, and needs only the grant that
-//! the import itself needs. The length of a key is tested with a GET. If the token may not read, a
-//! PUT whose condition cannot hold is used instead.
+//! the key last. A PUT without a value therefore tests the token and the body size, and needs only
+//! the `write` permission that the import needs anyway. The length of a key is tested with a GET.
+//! If the token may not read, a PUT whose condition cannot hold is used instead.
 
 use hyper::Method;
 
@@ -29,7 +29,8 @@ pub(crate) enum ProbeError {
 }
 
 impl ProbeError {
-    /// True if the replica knows the token, but the token does not cover the probe.
+    /// True if the replica knows the token, but the token lacks the permission for the probe
+    /// request.
     pub(crate) fn is_not_granted(&self) -> bool {
         let Self::Failed(error) = self else {
             return false;
@@ -112,7 +113,8 @@ impl<'a> Prober<'a> {
         Ok(response.status != 400 || !response.body.contains("room"))
     }
 
-    /// Sends a probe, and returns what `interpret` makes of the status of the response.
+    /// Sends a probe, and returns the result of `interpret` for the response's status. Fails if
+    /// that result is `None`.
     async fn send(
         &self,
         request: &KeyRequest<'_>,

@@ -17,7 +17,7 @@ struct KeyResult {
     result: String,
 }
 
-/// Returns for each key whether it exists, or `None` if the node does not tell.
+/// Returns for each key whether it exists. An item is `None` if that key could not be read.
 pub(super) async fn of(at: &Destination, keys: &[&str]) -> Vec<Option<bool>> {
     let Destination { client, node, .. } = at;
     let body = json!({ "keys": keys }).to_string();
@@ -35,8 +35,8 @@ pub(super) async fn of(at: &Destination, keys: &[&str]) -> Vec<Option<bool>> {
         Err(RequestError::Denied(_)) => return vec![None; keys.len()],
         Err(_) => {}
     }
-    // The batch has failed, so the keys are read one by one. Their values may be too large for one
-    // response, and release 0.1.0 has no batches.
+    // The batch has failed, so the keys are read one by one. A batch fails if the values are too
+    // large for one response, or if the node runs release 0.1.0, which has no batch reads.
     let mut found = Vec::new();
     for key in keys {
         let get = KeyRequest::new(Method::GET, key);

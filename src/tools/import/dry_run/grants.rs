@@ -1,7 +1,8 @@
 //! Finds out which keys the token may write, without writing anything.
 //!
-//! A grant covers a prefix. After the first key that a grant covers, a few probes find the grant's
-//! prefix, so the other keys under that prefix need no probe. Each key outside all grants costs one
+//! A token's permissions (grants) apply to key prefixes, and are tested by probe requests that
+//! cannot write. Once a key proves writable, a few more probes find its shortest writable prefix,
+//! so other keys with that prefix need no probe. Each key that the token may not write costs one
 //! probe.
 
 use crate::tools::import::destination::probe::{ProbeError, Prober};

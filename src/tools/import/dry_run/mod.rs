@@ -27,8 +27,8 @@ use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, KeyRequest, 
 /// The number of keys whose existence one request tests.
 const KEYS_AT_ONCE: usize = 100;
 
-/// Adds the predicted outcome of all pending entries to `report`. `absence` is the error if the
-/// node is unreachable; the prediction then assumes the default limits.
+/// Adds the predicted outcome of all pending entries to `report`. If the node is unreachable,
+/// `absence` holds the error, and the prediction assumes the default limits.
 pub(super) async fn predict_all(
     target: &Target,
     absence: Option<AdminError>,

@@ -1,7 +1,8 @@
-//! Recognizes the collections of the Redis port, and cuts them into slices.
+//! Recognizes the imported values that are Redis collections (hashes, sets, sorted sets, lists and
+//! streams), and cuts them into slices that each fit into one patch.
 //!
-//! A collection may have millions of parts, so only one slice is parsed at a time, and the slice
-//! borrows the entry's text. This module does no I/O.
+//! A collection may have millions of fields or members, so only one slice is parsed at a time, and
+//! the slice borrows the entry's text. This module does no I/O.
 
 use std::collections::HashSet;
 
@@ -15,8 +16,8 @@ use crate::core::write::score::Score;
 use crate::redis::portable::{self, StreamView};
 
 /// The most fields or members in one patch. That many short fields or members fit into a push, the
-/// message that replicates a write. The peers would have to fetch a larger write, and both sides
-/// would then handle several such writes without a pause.
+/// message that replicates a write. A larger write is not pushed, so the peers would have to fetch
+/// it. The sender and the peers would then each process several large writes without a pause.
 const SLICE_PARTS_MAX: usize = 500;
 
 /// The type of a key of the Redis port, as HTTP responses name it.
@@ -43,7 +44,8 @@ impl CollectionType {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CollectionPart<'a> {
     pub(crate) name: &'a str,
-    /// The value of a field, or a score. `None` for a member of a set.
+    /// The value of a hash field, or the score of a sorted set's member. `None` for a member of a
+    /// set.
     content: Option<&'a str>,
 }
 
@@ -115,9 +117,9 @@ impl<'a> Collection<'a> {
         })
     }
 
-    /// Returns the fields, members or elements in slices of at most `bytes_max`; a larger one has a
-    /// slice of its own. A repeated name starts a new slice, because a patch may not name a field
-    /// twice.
+    /// Returns the fields, members or elements in slices of at most `bytes_max` bytes. An item that
+    /// exceeds `bytes_max` gets a slice of its own. A repeated name starts a new slice, because a
+    /// patch may not name a field twice.
     pub(crate) fn slices(self, bytes_max: usize) -> impl Iterator<Item = Vec<CollectionPart<'a>>> {
         let mut parts = parts(self.json).peekable();
         std::iter::from_fn(move || {
@@ -150,7 +152,8 @@ impl<'a> Collection<'a> {
     }
 }
 
-/// Returns the exported value of a list or a stream as an object that names each element.
+/// Converts the exported value of a list or a stream to a JSON object that maps each list index or
+/// stream ID to its element.
 pub(super) fn named_elements(
     key: &str,
     kind: CollectionType,

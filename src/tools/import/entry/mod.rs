@@ -1,4 +1,5 @@
-//! Interprets one record: as an entry of any known store, or as a description of the export.
+//! Parses one record of the input. A record is either an entry (a key and its value) in the format
+//! of causet, etcd, Consul or Workers KV, or metadata about the export as a whole.
 
 pub(super) mod collection;
 pub(super) mod parts;
@@ -37,7 +38,7 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// True if an import understands a member with this name.
+    /// True if `name` is a known JSON member of an entry in this format.
     fn knows(self, name: &str) -> bool {
         let own: &[&str] = match self {
             Self::Causet => &["ids", "redis-type", WARNINGS_MEMBER],
@@ -74,8 +75,9 @@ pub(super) struct ImportEntry {
     pub(super) key: String,
     /// The value as JSON text.
     pub(super) value: String,
-    /// The type of a list or a stream, and `None` for other values. With a type, `value` is an
-    /// object that maps each element's index or ID to the element, as a patch does.
+    /// `Some(List)` or `Some(Stream)` if the key is a Redis list or stream, and otherwise `None`.
+    /// If this field is `Some`, `value` is a JSON object that maps each list index or stream ID to
+    /// its element.
     pub(super) elements: Option<CollectionType>,
     /// The deadline, in seconds since the Unix epoch.
     pub(super) expires: Option<f64>,
@@ -86,10 +88,10 @@ pub(super) struct ImportEntry {
     /// The record's JSON members that causet cannot store, such as Consul's `flags`. They are kept
     /// as text for the report.
     pub(super) dropped: Vec<String>,
-    /// For a counter, the amount of each increment that had an `id`, by that ID. `value` includes
-    /// these amounts.
+    /// If the key is a counter, maps the ID of each increment that had one to the increment's
+    /// amount. The total in `value` already includes these amounts.
     pub(super) ids: BTreeMap<String, i64>,
-    /// The names of the members that the import does not know.
+    /// The names of the record's JSON members that the import does not know.
     pub(super) unknown: Vec<String>,
     /// The warnings of the whole export. An export without marker lines carries them in its last
     /// entry.
@@ -230,8 +232,9 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
         ttl,
         is_value_omitted: members.get("value")?.is_none(),
         dropped: dropped.map(|name| members.describe(name)).collect(),
-        // The reserved ID of a counter's initial value is dropped. An older node exports that ID,
-        // but the ID's amount would not count once the import's PUT has created the key.
+        // An older node exports a counter's initial value as an increment with a reserved ID. That
+        // ID is dropped here: an initial value does not count while the key has a value from a PUT,
+        // and the import writes the counter with a PUT.
         ids: ids
             .into_iter()
             .flatten()
@@ -242,7 +245,7 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
     })
 }
 
-/// Returns the time to live and the deadline in the members with these names.
+/// Reads the time to live from the JSON member `ttl_name`, and the deadline from `deadline_name`.
 fn lifetime(
     members: &Members<'_>,
     ttl_name: &str,

@@ -1,7 +1,8 @@
 //! Divides a value that one PUT cannot restore into a PUT and patches. It does no I/O.
 //!
-//! Such a value is a counter with the IDs of its increments, or an object or set that patches have
-//! grown beyond the limit on bodies. Each patch is safe to repeat.
+//! Two kinds of value need this. A counter may have increment IDs, which only patches can restore.
+//! An object or a set may have grown, by patches, beyond the size limit for request bodies. Each
+//! generated patch is idempotent.
 
 use std::collections::HashSet;
 
@@ -48,9 +49,9 @@ fn running_totals(entry: &ImportEntry) -> Option<Vec<i64>> {
 }
 
 /// Returns the writes that restore a counter: a PUT, and one increment for each ID. Each ID keeps
-/// its original amount. Otherwise a client that repeats the increment at a replica that lacks the
-/// import would change the sum. Returns `None` if the entry has no IDs, or if the IDs do not all
-/// fit into the key.
+/// its original amount, because a client may retry that increment at a replica that has not yet
+/// received the import. If the two amounts differed, the retry would change the sum. Returns `None`
+/// if the entry has no IDs, or if the IDs do not all fit into the key.
 pub(crate) fn of_counter(entry: &ImportEntry) -> Option<Steps> {
     let first = running_totals(entry)?.first()?.to_string();
     let cell_bytes = |id: &String| CellName::Increment(id.as_str().into()).bytes();
@@ -64,7 +65,7 @@ pub(crate) fn of_counter(entry: &ImportEntry) -> Option<Steps> {
 }
 
 /// Splits an object or a set into its fields or members. Returns `None` if patches could not
-/// rebuild the value exactly, as with repeated names or an unsorted array.
+/// rebuild the value exactly, for example if an object repeats a name or an array is unsorted.
 fn parts_of(json: &str) -> Option<Vec<Part>> {
     let overhead = CellName::Member("".into()).bytes();
     if let Some(members) = array_strings(json) {

@@ -1,4 +1,5 @@
-//! Names the formats that the import does not read, and says how to convert them.
+//! Recognizes input formats that the import does not support, and tells the user how to convert
+//! them.
 
 use std::path::Path;
 
@@ -15,7 +16,8 @@ const LOAD_AOF: &str = "copy its whole appendonlydir into an empty directory, or
     `causet import unix://$PWD/r.sock` and `redis-cli -s r.sock shutdown`";
 const AOF: &str = "a Redis AOF, or a list of Redis commands";
 
-/// The offset and bytes that identify a binary format, its name, and the remedy.
+/// The unsupported binary formats. Each row has the offset of the format's magic bytes, these
+/// bytes, the format's name, and the advice for the user.
 #[rustfmt::skip]
 const SIGNATURES: &[(usize, &[u8], &str, &str)] = &[
     (0, b"PK\x03\x04", "a zip archive or a spreadsheet", "unpack an archive with: unzip -p FILE"),
@@ -82,9 +84,9 @@ pub(super) fn check_start_of_text(start: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// For an input that has no entry, returns an error message that names the input's format, if one
-/// of the first `records` reveals that format. Several records are tried, because the first may be
-/// a title.
+/// Returns an error message that names the input's format, if one of `records` reveals that format.
+/// `records` are the first records of an input without any valid entry. Several records are tried,
+/// because the first may be a title.
 pub(crate) fn describe(records: &[String]) -> Option<String> {
     let (format, remedy) = records.iter().find_map(|record| format_of(record))?;
     Some(refusal(format, remedy))

@@ -83,7 +83,8 @@ impl<'a> Members<'a> {
         format!("{name:?}: {}", shorten(json).replace(char::is_control, " "))
     }
 
-    /// True if the object has all `required` members, and no others but `optional` ones.
+    /// True if the object has all `required` members, and each of its other members is listed in
+    /// `optional`.
     pub(crate) fn has_exactly(&self, required: &[&str], optional: &[&str]) -> bool {
         let is_known = |name: &str| required.contains(&name) || optional.contains(&name);
         required.iter().all(|name| self.find(name).next().is_some())
@@ -101,7 +102,7 @@ impl<'a> Members<'a> {
             && self.find("header").all(|it| it.contains(r#""revision""#))
     }
 
-    /// Describes an object that lacks the member `name`.
+    /// Returns the error message for an object that lacks the member `name`.
     pub(crate) fn missing(&self, name: &str) -> String {
         let names = self.0.iter().take(4).map(|member| shorten(&member.0));
         let names: Vec<String> = names.collect();

@@ -36,7 +36,7 @@ pub(crate) fn open(path: Option<&Path>) -> Result<File, String> {
 }
 
 /// Returns storage for temporary data. Data beyond [`BUFFER_BYTES`] goes to an unnamed file, which
-/// only this process can read. Without a writable temporary directory, all data stays in memory.
+/// only this process can read. If no temporary directory is writable, all data stays in memory.
 pub(super) fn scratch() -> SpooledTempFile {
     let has_directory = tempfile::tempfile().is_ok();
     SpooledTempFile::new(if has_directory {
@@ -46,7 +46,7 @@ pub(super) fn scratch() -> SpooledTempFile {
     })
 }
 
-/// Adds the remedy to an error of the storage that [`scratch`] returned.
+/// Formats an I/O error of the temporary storage from [`scratch`], with advice on how to fix it.
 pub(super) fn scratch_error(error: &io::Error) -> String {
     let directory = std::env::temp_dir();
     let directory = directory.display();
@@ -57,7 +57,8 @@ pub(super) fn scratch_error(error: &io::Error) -> String {
 pub(super) enum Input {
     File {
         file: File,
-        /// The offset of the first byte. Standard input may have been read in part.
+        /// The file offset at which the input starts. It may be above 0 if the file is standard
+        /// input, and part of it had been read before the import began.
         start: u64,
         version: (u64, SystemTime),
     },
@@ -92,8 +93,8 @@ impl Input {
         Ok(Records::new(text))
     }
 
-    /// Fails if the file has been modified since it was opened, because the first pass has then
-    /// checked other content.
+    /// Fails if the file has been modified since it was opened, because the content that the import
+    /// validated may then differ from the content that it writes.
     pub(super) fn check_unchanged(&self) -> Result<(), String> {
         match self {
             Self::File { file, version, .. } if version_of(file).ok() != Some(*version) => {
@@ -117,7 +118,7 @@ impl Input {
     }
 }
 
-/// A decompressor whose errors name the format.
+/// A gzip decompressor whose error messages say that the gzip data is cut off or damaged.
 struct Gzip<R>(MultiGzDecoder<R>);
 
 impl<R: BufRead> Read for Gzip<R> {

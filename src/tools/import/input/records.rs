@@ -1,8 +1,9 @@
 //! Splits a text into records, and holds only one record in memory at a time.
 //!
-//! A record is a JSON object, or a line of other text. Objects may stand one on each line, span
-//! several lines, or be the elements of an array. That array may be the `kvs` member of an etcd
-//! response; the rest of the response then follows its elements as a record of its own.
+//! A record is a JSON object, or a line of other text. The input may have one object per line,
+//! objects that span several lines, or an array of objects. The array may be the `kvs` member of an
+//! etcd response. In that case, the response's other members form one more record, which follows
+//! the array's elements.
 //!
 //! The splitter only matches brackets and quotes; `serde_json` parses each record. `serde_json`
 //! could not do the splitting too, because it cannot resume after a faulty line or skip a comment.
@@ -13,8 +14,9 @@ use std::io::{self, BufRead};
 use super::members::is_etcd_response;
 use crate::core::accounting::databases::REDIS_KEY_ROOT;
 
-/// No replica accepts a request of more than 1 GiB, so a longer record cannot be an entry, unless
-/// the record holds a collection of the Redis port.
+/// The size limit for a record. A longer record could not be written, because no replica accepts a
+/// request of more than 1 GiB. Redis keys are exempt, because a Redis collection can be written in
+/// several requests.
 const RECORD_MAX_BYTES: usize = (1 << 30) + (64 << 10);
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -109,7 +111,8 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// True if the text so far has an array, which may be empty.
+    /// True if a top-level array or an etcd `kvs` array has begun in the input read so far, even an
+    /// empty one.
     pub(crate) fn has_seen_array(&self) -> bool {
         self.has_seen_array
     }
@@ -205,8 +208,8 @@ impl<'a> Records<'a> {
         Ok(())
     }
 
-    /// Enters an array of objects. Any other line that starts with a bracket, such as `[backup]`,
-    /// is text.
+    /// Consumes a `[`, and enters the array if the bracket starts an array of objects. Otherwise,
+    /// as for the line `[backup]`, reads the line into `bytes` as plain text.
     fn open_array(&mut self, bytes: &mut Vec<u8>) -> io::Result<()> {
         self.take_one(bytes)?;
         self.take_while(bytes, |it| matches!(it, b' ' | b'\t'))?;

@@ -1,4 +1,4 @@
-//! The import's session with the cluster. Each request depends on all earlier ones.
+//! The import's session with the cluster. Each request depends causally on all earlier requests.
 
 use std::time::Duration;
 
@@ -14,8 +14,9 @@ use crate::tools::import::destination::Destination;
 /// The most bytes of writes or keys in one request. A single larger write is sent alone.
 pub(super) const REQUEST_BYTES: usize = 128 << 10;
 
-/// The time for which a replica may hold a request. A replica that was paused for longer refuses
-/// the request, so a write is never applied late.
+/// The wait limit that each request sends to the replica. If the replica cannot serve a request
+/// within this time, for example because its process was paused, it refuses the request. A write is
+/// thus never applied late.
 const WAIT: Duration = Duration::from_secs(5);
 
 const TOO_LARGE: &str = "a request is too large; raise --body-max-bytes on the replicas";
@@ -53,9 +54,9 @@ struct WriteResult {
 #[derive(Debug, Clone)]
 pub(super) enum WriteOutcome {
     Applied(KeyVersion),
-    /// The key had another version. Nothing was written.
+    /// The key did not have the version that the write's condition required. Nothing was written.
     Conflict,
-    /// The write may have been applied.
+    /// The write failed for the given reason, but may still have been applied.
     Failed(String),
 }
 
@@ -101,7 +102,7 @@ impl ClusterSession {
         Ok(body_bytes <= Patience::for_step().retry(attempt).await?)
     }
 
-    /// Returns the keys that follow `after`, up to `limit`.
+    /// Lists up to `limit` keys that start with `prefix` and come after the position `after`.
     pub(super) async fn list(
         &mut self,
         prefix: &str,
@@ -132,8 +133,8 @@ impl ClusterSession {
         &mut self,
         keys: &[&str],
     ) -> Result<Vec<Option<KeyVersion>>, String> {
-        // Asking for `parts` leaves out a collection's value, which may have any size. Only a read
-        // of a single key can ask for `parts`.
+        // The request member `parts` makes the replica omit a collection's value, which may be
+        // arbitrarily large. The replica accepts `parts` only in a read of a single key.
         let results = self.read::<IgnoredAny>(keys, r#","parts":[""]"#).await?;
         Ok(results
             .iter()
@@ -224,7 +225,8 @@ impl ClusterSession {
         format!(r#"{{"causal-metadata":{},{members}}}"#, self.metadata)
     }
 
-    /// Returns `count` results, or `None` if the batch or its response is too large.
+    /// Posts one batch request to `path`. Returns its `count` results, or `None` if the batch or
+    /// its response is too large.
     async fn batch<T: DeserializeOwned>(
         &mut self,
         path: &str,

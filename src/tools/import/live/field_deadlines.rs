@@ -1,4 +1,5 @@
-//! Names the hashes whose fields have deadlines of their own. causet has no deadlines for fields.
+//! Finds the Redis hashes that have per-field TTLs, so that the report can name them. causet does
+//! not support per-field TTLs, so the copy loses these TTLs.
 //!
 //! INFO counts such hashes, but no command lists them. The search asks for the deadlines of some
 //! fields of each hash, and ends when it has enough names for the report.
@@ -30,9 +31,9 @@ pub(super) async fn report(
 ) -> Result<(), String> {
     let mut named = 0;
     let mut scan = NameScan::new(source, filter).of_type(RedisType::Hash, HASHES_AT_ONCE);
-    // With a filter, the search must find all such hashes, because `count` also includes hashes
-    // that the filter leaves out. Without a filter, the search needs only enough names for the
-    // report.
+    // If `--match` is given, the search must find all hashes with field TTLs, because `count` also
+    // includes hashes that `--match` leaves out. Otherwise the search stops once it has enough
+    // names for the report.
     let sought = if filter.has_patterns() {
         count
     } else {

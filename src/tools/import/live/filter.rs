@@ -1,8 +1,9 @@
-//! Selects the keys of `--match`, by Redis' patterns: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a
-//! literal byte.
+//! Selects the keys that match `--match`. The patterns use Redis' glob syntax: `*`, `?`, `[a-z]`,
+//! `[^a]`, and `\` before a literal byte.
 //!
-//! The import compares the names itself, because SCAN takes only one pattern and cannot judge the
-//! keys that the source no longer has. One rule therefore bounds both copies and deletes.
+//! The import matches the names itself instead of using SCAN's MATCH option. That option takes only
+//! one pattern, and cannot test keys that have been deleted at the source. The same filter thus
+//! decides which keys are copied and which are deleted.
 
 use crate::redis::{Pattern, is_abbreviated, portable};
 
@@ -27,7 +28,8 @@ impl NamePattern {
     }
 }
 
-/// Selects the keys that match any pattern of `--match`. Without patterns, it selects all keys.
+/// Selects the keys that match any pattern of `--match`. If there are no patterns, all keys are
+/// selected.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyFilter(Vec<NamePattern>);
 

@@ -1,9 +1,11 @@
-//! Keeps the records of one database in the cluster, so that any machine can run the next pass.
+//! The journal, which records what the import has done to each key of one database. The journal is
+//! stored in the cluster, so that any machine can run the next import.
 //!
-//! Each group of writes has a page, `redis-import/DATABASE/NUMBER-RANDOM`. The page is saved with
-//! claims before the writes, and again with the results of the writes. A record in a later page
-//! replaces one in an earlier page. The random part keeps two imports from overwriting each other's
-//! pages.
+//! Each group of writes has one journal page, stored under the key
+//! `redis-import/DATABASE/NUMBER-RANDOM`. The page is saved twice: before the writes, with a
+//! `Claimed` record that announces each write, and afterwards with the results. A record in a later
+//! page replaces the same key's record in an earlier page. The `RANDOM` suffix keeps two imports
+//! from overwriting each other's pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,9 +30,10 @@ const PAGES_AT_ONCE: usize = 100;
 #[derive(Serialize, Deserialize)]
 struct StoredPage {
     format: u32,
-    /// The address and the database that were copied.
+    /// The Redis server and database that were copied, as `ADDRESS/DATABASE`.
     source: String,
-    /// The IDs of the source's [`Lineage`]. Release 0.5.0 neither writes nor reads them.
+    /// The run IDs and replication IDs that identify the source Redis (see [`Lineage`]). Release
+    /// 0.5.0 neither writes nor reads them.
     #[serde(default)]
     servers: BTreeSet<String>,
     /// The encoded [`CopyRecord`]s of the page, in base64.
@@ -61,7 +64,8 @@ pub(super) struct Journal {
     origin: Origin,
     /// The other Redis servers or databases from which earlier runs have copied into this database.
     other_sources: BTreeSet<String>,
-    /// The latest record of each key in the finished pages. Keys with a blank record are left out.
+    /// The latest record of each key in the finished pages. Keys whose record is `Blank` are left
+    /// out.
     closed: BTreeMap<NameHash, CopyRecord>,
     open: BTreeMap<NameHash, CopyRecord>,
     open_number: u64,

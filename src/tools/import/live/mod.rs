@@ -1,17 +1,18 @@
 //! Copies the keys of a running Redis or Valkey into the cluster, and never writes to the source
 //! (ADR 50).
 //!
-//! One run is a *pass*. A journal in the cluster lets a later pass tell the import's copies from
-//! the keys that clients of causet have written. The pass leaves the clients' keys alone.
+//! One run of the import is called a *pass*, and passes can be repeated. A journal, stored in the
+//! cluster, lets a later pass distinguish the import's copies from keys that clients of causet have
+//! written. By default, a pass does not overwrite the clients' keys.
 //!
 //! | module | job |
 //! |---|---|
-//! | `source` | the server's URL; a connection; its master; its keys in bounded groups |
-//! | `tally`, `field_deadlines` | the counts; the hashes that lose the TTLs of their fields |
+//! | `source` | connects to the source Redis, and reads its keys in bounded groups |
+//! | `tally`, `field_deadlines` | count the outcomes, and find hashes with per-field TTLs |
 //! | `options`, `filter` | the user's choices, and the databases and keys that they select |
-//! | `record`, `journal` | the owner of a key; the stored records |
-//! | `cluster`, `readiness` | a session with the cluster; its fitness |
-//! | `dry_run` | [`assess`] reports whether the server's users would work with causet |
+//! | `record`, `journal` | record what the import did to each key, to detect clients' writes |
+//! | `cluster`, `readiness` | send requests to the cluster, and check that it can take the keys |
+//! | `dry_run` | [`assess`] reports whether the Redis' applications would work with causet |
 //! | `pass` | [`copy`] runs one pass |
 
 mod cluster;

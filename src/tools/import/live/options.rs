@@ -1,4 +1,4 @@
-//! The user's choices for a copy, and the server and databases that they select.
+//! The user's options for copying a running Redis, and the server and databases that they select.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Checks that the cluster can take the keys of a Redis, and waits until all replicas have them.
+//! Checks that the cluster can take the keys of a Redis, and waits until all replicas have the
+//! copied keys.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -87,7 +88,8 @@ pub(super) async fn reports(target: &Target) -> Result<ClusterResponses, AdminEr
         .await
 }
 
-/// Waits until every member has all writes so far, because applications may use any site.
+/// Waits until every member has all writes that were made before this call. All members are needed,
+/// because applications may connect to any of them.
 pub(super) async fn await_replicas(target: &Target) -> Result<(), String> {
     let mut ticker = Ticker::start();
     let mut first = None;
@@ -124,7 +126,8 @@ pub(super) async fn await_replicas(target: &Target) -> Result<(), String> {
     }
 }
 
-/// Returns the reports of all members, or a member that stays unreachable.
+/// Returns the status reports of all members. If a member stays unreachable for
+/// [`ABSENCE_TIMEOUT`], returns its address as the inner error.
 async fn complete_reports(
     target: &Target,
 ) -> Result<Result<ClusterResponses, Address>, AdminError> {

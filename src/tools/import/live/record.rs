@@ -1,7 +1,9 @@
-//! The record of what the import has done to a key, and the decision that follows from it.
+//! The journal's record of what the import has done to a key. Comparing the record with the key's
+//! current version shows whether a client has changed the key since.
 //!
-//! A key belongs to the import until a client of causet writes it. This module does no I/O. Later
-//! releases must read the encoding (`tests/fixtures/redis-import-1/`).
+//! A key belongs to the import until a client of causet writes it. This module does no I/O. The
+//! records are stored in the cluster, so later releases must still read their encoding.
+//! `tests/fixtures/redis-import-1/` has samples.
 
 use serde::Deserialize;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -83,9 +85,11 @@ pub(super) enum CopyRecord {
 /// record of the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ownership {
-    /// The key is still the import's copy of this state of the source.
+    /// The key is unchanged since the import copied it. Holds the checksum and deadline that the
+    /// source's key had then.
     Intact(SourceState),
-    /// The key is absent or unfinished, and no client has written it.
+    /// The key is absent, or is left from an interrupted write of the import. No client has written
+    /// the key.
     Vacant,
     ChangedByClient,
     DeletedByClient,
@@ -139,7 +143,8 @@ impl CopyRecord {
         bytes.extend(words.into_iter().flat_map(u64::to_le_bytes));
     }
 
-    /// Reverses [`Self::encode`], for a page that was saved at `saved_ms`.
+    /// Decodes the output of [`Self::encode`]. `saved_ms` is the time at which the record's journal
+    /// page was saved.
     pub(super) fn decode(entry: &[u8], saved_ms: u64) -> Option<(NameHash, Self)> {
         let (tag, words) = entry.split_first()?;
         let words: [[u8; 8]; 4] = words.as_chunks().0.try_into().ok()?;

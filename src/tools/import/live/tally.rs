@@ -1,4 +1,5 @@
-//! Counts the keys of a pass, shows its progress, and names what it cannot copy.
+//! Counts the keys of one import from Redis by outcome, shows the progress, and lists the keys that
+//! could not be copied exactly.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ const NAME_CHARS_MAX: usize = 100;
 pub(super) enum Omission<'a> {
     /// Nothing of the key was copied.
     LeftOut(&'a str),
-    /// The key was copied without some property, and also counts as a copy.
+    /// The key was copied, but lost a property such as the TTLs of its fields. The key also counts
+    /// as copied.
     Inexact(&'a str),
 }
 
@@ -87,8 +89,8 @@ pub(super) struct Tally {
     pub(super) copied: u64,
     pub(super) unchanged: u64,
     pub(super) deleted: u64,
-    /// The number of earlier copies that are gone from an evictable prefix. They are not copied
-    /// again.
+    /// The number of keys that an earlier run copied and that the cluster has presumably evicted
+    /// since. These keys are not copied again.
     pub(super) evicted: u64,
     pub(super) omissions: Omissions,
     counter: KeyCounter,

@@ -16,16 +16,18 @@ use crate::tools::import::entry::{self, Format, ImportRefusal, Item};
 use crate::tools::import::input::records::Record;
 use crate::tools::import::input::{Input, foreign, scratch_error};
 
-/// How many records, and how many bytes of each, help to name an unknown format.
+/// The number of unrecognized records that are kept as samples, to identify an unsupported format.
+/// Each sample has at most `SAMPLE_MAX_BYTES`.
 const SAMPLES_MAX: usize = 5;
 const SAMPLE_MAX_BYTES: usize = 200;
-/// The most names of unknown members that are reported.
+/// The maximum number of unknown JSON member names that the import reports.
 const UNKNOWN_NAMES_MAX: usize = 20;
 
-/// The result of the first pass, which directs the second.
+/// The result of the first pass, which validates the input. It tells the second pass which records
+/// to write.
 pub(crate) struct Plan {
-    /// The number of records that the second pass reads. With `--allow-incomplete`, unreadable
-    /// input may follow them.
+    /// The number of records that the second pass reads. If `--allow-incomplete` is given, the
+    /// input may continue with unreadable data after these records.
     pub(crate) records: usize,
     /// The indexes of the records whose key occurs again in a later record. The first index is 0.
     pub(crate) superseded: FixedBitSet,
@@ -84,7 +86,7 @@ pub(crate) fn check(input: &mut Input, options: &ImportOptions) -> Result<Plan, 
     })
 }
 
-/// The findings about the input as a whole.
+/// The counts, defects and warnings that the first pass collects while it validates the input.
 #[derive(Default)]
 struct Survey {
     records: usize,
@@ -95,12 +97,13 @@ struct Survey {
     omitted_values: u64,
     etcd_counts_keys: bool,
     verifier: Verifier,
-    /// The first sign that keys are missing or altered.
+    /// A description of the first evidence that the input is incomplete or has been altered.
     defect: Option<String>,
     encoding_error: Option<String>,
     /// The reason why the first record that is not an entry was refused.
     first_refusal: Option<String>,
-    /// The starts of the first records that are not entries.
+    /// The first bytes of the first few unrecognized records, which help to identify the input's
+    /// format.
     samples: Vec<String>,
     origins: Vec<Origin>,
     exported_ms: Option<u64>,
@@ -187,7 +190,8 @@ impl Survey {
         self.defect = self.defect.take().or(defect);
     }
 
-    /// Adds the end of the input, or the `damage` that made the rest unreadable.
+    /// Runs the checks that are due at the end of the input. `damage` is the error that stopped the
+    /// reading early, if any.
     fn add_end(&mut self, damage: Option<String>) {
         self.add_defect(damage);
         self.add_defect(self.verifier.finish().err());
@@ -210,7 +214,8 @@ impl Survey {
                 "{defect}; to import the keys that it has anyway, add --allow-incomplete"
             ));
         }
-        // In a damaged export, invalid UTF-8 is part of the damage and costs only its own line.
+        // Invalid UTF-8 normally refuses the whole input. If the export is already known to be
+        // damaged, only the lines with invalid UTF-8 are refused.
         if let Some(error) = self
             .encoding_error
             .as_ref()

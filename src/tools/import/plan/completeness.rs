@@ -1,4 +1,5 @@
-//! Verifies the marker lines of one export, or of several concatenated ones.
+//! Verifies that an export is complete and unaltered, using its begin and end marker lines. The
+//! input may be several concatenated exports.
 
 use crate::tools::export_format::{Checksum, Marker};
 use crate::tools::import::input::records::Place;
@@ -53,7 +54,7 @@ impl Verifier {
         }
     }
 
-    /// Fails if the last export lacks its end.
+    /// Fails if the last export has a begin marker but no end marker.
     pub(super) fn finish(&self) -> Result<(), String> {
         self.begun_at.map_or(Ok(()), cut_off)
     }

@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`completeness`], [`repeats`] | the marker lines of exports; the superseded entries |
+//! | [`completeness`], [`repeats`] | verify an export's checksum, and find repeated keys |
 //! | [`check`] | the first pass over the input |
 //! | [`origin`] | compares the exported cluster with this one |
 //! | [`selection`] | the keys that the user has chosen |

@@ -1,10 +1,10 @@
 //! Finds the entries that a later entry with the same key supersedes.
 //!
-//! The import writes only the last entry of each key. Ordering the writes instead would not be
-//! enough: a node may forward them to different replicas, and a write that was retried may still
-//! take effect after its successor.
+//! The import writes only the last entry of each key. Writing all entries in order would not
+//! guarantee that the last one wins: a node may forward the writes to different replicas, and a
+//! retried write may take effect after a later write.
 //!
-//! The search is an external hash partition. Each entry is noted as a pair (128-bit hash of the
+//! The search uses external hash partitioning. Each entry is stored as a pair (128-bit hash of the
 //! key, record number), in one of 256 partitions of a temporary file. Each partition is then
 //! searched on its own. That takes 24 bytes of disk and less than one byte of memory for each
 //! entry.

@@ -15,9 +15,9 @@ pub(crate) struct Selection<'a> {
 }
 
 impl<'a> Selection<'a> {
-    /// Builds the selection from `options`. Shard IDs refer to the shards of `cluster`, because
-    /// another shard count would select keys that were not lost. Only a dry run may fall back on
-    /// the export's shard count.
+    /// Builds the selection from `options`. Keys are assigned to shards by the shard count of the
+    /// target `cluster`, because `--shard` names the shards that this cluster has lost. If
+    /// `cluster` is `None`, only a dry run may use the export's shard count instead.
     pub(crate) fn new(
         options: &'a ImportOptions,
         cluster: Option<&ClusterLayout>,

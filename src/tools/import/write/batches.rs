@@ -1,4 +1,5 @@
-//! Writes many small entries with one unordered batch, in one attempt.
+//! Writes many small entries with one unordered batch request. The request is not retried: the
+//! caller sends each entry that was not written in a PUT of its own.
 
 use std::fmt::Write as _;
 
@@ -43,7 +44,7 @@ impl Batch {
     }
 }
 
-/// The result of one request.
+/// The result of writing one batch or one single entry.
 #[derive(Default)]
 pub(super) struct Written {
     pub(super) outcomes: Vec<(Place, ImportOutcome)>,
@@ -51,9 +52,9 @@ pub(super) struct Written {
     pub(super) left: Vec<(Place, ImportEntry)>,
     /// The entries that have no outcome yet because their keys already exist.
     pub(super) kept: Vec<(Place, ImportEntry)>,
-    /// Set if the single entry in `kept` has a stored value that may be left from an interrupted
-    /// import. `doubt` becomes that entry's outcome, unless the comparison with the stored value
-    /// finds lost parts.
+    /// `Some(KeptInDoubt)` if `kept` has a single entry, and an interrupted import may have left
+    /// that key's stored value. This becomes the entry's outcome, unless a later comparison finds
+    /// that the key has lost parts.
     pub(super) doubt: Option<ImportOutcome>,
     /// The causal metadata of the response, as JSON text. A read with this metadata sees the keys
     /// in `kept`.
@@ -73,7 +74,8 @@ struct EntryResult {
 }
 
 /// Sends `batch` once, and returns the entries that it did not write in [`Written::left`]. Fails
-/// only if the node has stalled for longer than a PUT would be retried.
+/// only if the request gets no response and has already taken longer than the retry limit of a
+/// single PUT.
 pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Place, String)> {
     let Destination { client, node, .. } = to;
     let mut written = Written::default();

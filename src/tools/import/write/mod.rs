@@ -1,8 +1,9 @@
-//! The second pass over the input: several batches at a time.
+//! The second pass over the input, which writes the entries. Several batch requests are in flight
+//! at a time.
 //!
 //! An entry gets requests of its own if it is large, has increment IDs or ordered members, or was
-//! not written by its batch. That path has the retries and the exact refusals, and works with nodes
-//! that have no batches.
+//! not written by its batch. Only these individual requests are retried and report the exact reason
+//! for a refusal. They also work with nodes whose release has no batch writes.
 
 mod batches;
 pub(super) mod kept;

@@ -39,8 +39,8 @@ impl PutResult {
     }
 }
 
-/// Writes `value` with the key and the deadline of `entry`, with retries. Fails if the cluster has
-/// neither accepted nor refused the write in time.
+/// Sends a PUT of `value` to the key of `entry`, with the entry's deadline, and retries transient
+/// failures. Fails if the cluster has neither accepted nor refused the write in time.
 pub(crate) async fn write(
     to: &Destination,
     entry: &ImportEntry,
@@ -92,8 +92,8 @@ pub(crate) async fn write(
                     return Ok(PutResult::Written { outcome, metadata });
                 }
                 409 if to.only_missing => return Ok(PutResult::Other(ImportOutcome::Kept)),
-                // The PUT is repeated with the TTL in whole seconds. With a value of the largest
-                // size, the digits of the fraction can push the body over the limit.
+                // The PUT is repeated with the TTL in whole seconds. If the value is close to the
+                // size limit, the TTL's fractional digits can push the body over the limit.
                 413 if ttl_s.is_some() && !has_whole_seconds => {
                     has_whole_seconds = true;
                     continue;
@@ -124,8 +124,9 @@ async fn unread_refusal(
     }
 }
 
-/// True if a write has reached fewer replicas than the node's `--replicas` asks for. An earlier
-/// release omits `replicas-requested`, but reports a count only if at least 2 were requested.
+/// True if a write has reached fewer replicas than the node's `--replicas` asks for. An older node
+/// omits `replicas-requested`, and reports `replicas` only if at least 2 were requested, so 2 is
+/// assumed.
 pub(crate) fn lacks_copies(response: &Response) -> bool {
     #[derive(Deserialize)]
     #[serde(rename_all = "kebab-case")]

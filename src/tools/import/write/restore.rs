@@ -1,6 +1,7 @@
-//! Writes one entry by requests of its own: a PUT, and the patches that its [`parts`] need.
+//! Writes one entry outside a batch. The entry gets a PUT, followed by patches if one PUT cannot
+//! restore the whole value (see [`parts`]).
 //!
-//! A collection of the Redis port may be written in [`slices`] instead.
+//! A Redis collection may instead be written by patches alone (see [`slices`]).
 
 use std::fmt::Write as _;
 

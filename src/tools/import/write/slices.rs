@@ -1,9 +1,10 @@
-//! Writes a collection by patches alone, one slice after another.
+//! Writes a Redis collection as a series of patches, without a PUT. Each patch adds one slice of
+//! the fields, members or elements.
 //!
-//! The first request deletes the key if the store has room for the whole collection, and creates
-//! the key with its deadline. The later requests apply only while the key exists, so a key that
-//! ends meanwhile does not return with a part of its value. Each request depends on the one before,
-//! and is safe to repeat.
+//! The first request deletes the old key, provided that the store has room for the whole
+//! collection, and creates the new key with its deadline. The later requests apply only while the
+//! key exists, so they cannot recreate an expired or deleted key with a partial value. Each request
+//! depends causally on the previous one, and is safe to repeat.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -113,9 +114,9 @@ fn body(
             format!(r#"{{"writes":[{{"key":{key},"delete":true,{room}}},{{{create}}}]}}"#)
         };
     };
-    // Under `--merge`, a slice is written only if the key is unchanged, so that the slice cannot
-    // replace a client's newer field. After a conflict, the remaining slices are compared with the
-    // stored value instead.
+    // If `--merge` is given, a slice is written only if the key is unchanged, so that the slice
+    // cannot replace a client's newer field. After a conflict, the remaining slices are compared
+    // with the stored value instead.
     let condition = match previous.results.last().and_then(|it| it.version.as_ref()) {
         Some(version) if to.merges => format!(r#""if-unchanged":{version}"#),
         _ => r#""if-exists":true"#.to_owned(),

@@ -1,4 +1,5 @@
-//! Chooses between a PUT and patches for a Redis collection, by the limits of the target.
+//! Chooses between a PUT and patches for a Redis collection, according to the target cluster's
+//! level and size limits.
 //!
 //! The choice precedes the first write, so a collection that is refused leaves its key as it was.
 
@@ -12,13 +13,14 @@ use crate::tools::import::entry::parts::{self, quoted};
 
 /// The bytes of a PUT's body besides its value.
 pub(super) const PUT_OVERHEAD_BYTES: usize = 64;
-/// A batch of patches ends at this size, or at a smaller one after a 413.
+/// The maximum size of a batch of patches. The import halves the size it uses whenever the replica
+/// responds with 413.
 pub(crate) const BATCH_BYTES: usize = 256 << 10;
 /// The bytes that the request for one slice needs besides the slice itself and the key names. This
 /// includes the causal metadata of a few writers.
 const SLICE_OVERHEAD_BYTES: usize = 512;
 /// The most fields or members that are written by one PUT. The first Redis command on such a key
-/// parses all fields or members at once, and more would block the node for too long.
+/// parses all fields or members at once, and a larger collection would block the node for too long.
 const PUT_PARTS_MAX: usize = 50_000;
 
 /// The way in which a collection is written.

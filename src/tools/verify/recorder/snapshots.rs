@@ -1,4 +1,5 @@
-//! Records batch reads. Each key is a read of its own, and the reads of a response form a snapshot.
+//! Records batch reads. The history gets one read operation for each key of a batch. The reads of
+//! one batch are also recorded as a group, which the checker tests for being a consistent snapshot.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;

@@ -1,7 +1,8 @@
-//! The flags with which nodes serve the applications of a Redis.
+//! Recommends the command-line flags that causet nodes need to replace the source Redis.
 //!
-//! The flags are complete: nodes start with them as they stand. Where the source does not show what
-//! a database holds, the advice has the flags that lose no session and no job.
+//! The list of flags is complete: a node can be started with exactly these flags. If the source
+//! does not show what a database is used for, the advice chooses flags that lose no session and no
+//! job.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ const WRITE_OVERHEAD_BYTES: usize = 16 << 10;
 /// The greatest value of `--body-max-bytes`.
 const BODY_MAX_BYTES: u64 = 1 << 30;
 
-/// The name of the site in the advice.
+/// The example name that the recommended flags use for `--redis-site`.
 const SITE: &str = "east";
 
 /// The flags that a dry run recommends for the nodes, with reasons and warnings.
@@ -38,7 +39,7 @@ pub(super) struct Advice {
 
 impl Advice {
     /// Chooses the flags for the Redis that `info` and `keys` describe. `has_queues` is true if
-    /// that Redis has run pops or written streams.
+    /// that Redis has run pop commands or written to streams, which suggests job queues.
     pub(super) fn of(info: &ServerInfo, keys: &KeySurvey, has_queues: bool) -> Self {
         let mut advice = Self::default();
         advice.add("redis-port", "6379", "");
@@ -108,8 +109,8 @@ impl Advice {
         self.add("redis-home", &homes, reason);
     }
 
-    /// Warns that lists and streams may be job queues even though Redis has counted no pop. Redis
-    /// may have restarted since the workers last ran.
+    /// Warns that lists and streams may be job queues even though Redis' statistics show no pop
+    /// command. Redis may have restarted since the workers last ran.
     fn warn_of_lists(&mut self, keys: &KeySurvey) {
         let found = keys.databases.iter().filter(|(_, it)| it.has_elements);
         let homes = prefixes(&found.map(|it| *it.0).collect(), &format!("{SITE}="));

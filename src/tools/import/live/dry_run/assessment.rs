@@ -1,4 +1,5 @@
-//! The report of a dry run, which tells whether the users of a Redis would work with causet.
+//! The report of a dry run, which tells whether the applications that use a Redis would work with
+//! causet.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ const SINGLE_REDIS_HABITS: [&str; 5] = [
 
 const MIB: u64 = 1 << 20;
 
-/// The facts about the source, apart from its keys.
+/// What a dry run has learned about the source Redis, apart from its keys.
 pub(super) struct SourceFacts {
     pub(super) info: ServerInfo,
     /// The reply to `INFO commandstats`.
@@ -246,10 +247,11 @@ fn unexamined(source: &SourceFacts, keys: &KeySurvey, commands: &UsedCommands) -
         .collect()
 }
 
-/// Names the ways in which a running cluster departs from the advice.
+/// Returns a warning for each way in which the running cluster's settings differ from the
+/// recommended flags.
 fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<String> {
-    // Without `store_limit`, the token lacks the grant `monitor`, so the cluster's settings are
-    // unknown too.
+    // If `store_limit` is `None`, the token lacks the grant `monitor`, so the cluster's settings
+    // are unknown too.
     let ClusterFacts::Fit {
         store_limit: Some(_),
         lacks_site,
@@ -305,8 +307,8 @@ fn covers(prefixes: &[String], database: u32) -> bool {
 }
 
 /// Returns the line that recommends a memory size for each node. The size is twice the data plus
-/// buffers, because the store gets half of a large node's memory (and a little under a third of 256
-/// MiB).
+/// buffers, because a large node gives half of its memory to stored data. (A node with 256 MiB
+/// gives a little under a third.)
 fn memory(keys: &KeySurvey) -> String {
     let with_growth = keys.store_bytes() * 5 / 4;
     let buffers = 100 * MIB + 16 * raised_body_bytes(keys).unwrap_or(0);

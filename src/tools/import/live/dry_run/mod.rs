@@ -1,5 +1,5 @@
-//! The dry run of a copy: `survey` sums up the source's keys, `advice` chooses the nodes' flags,
-//! and `assessment` makes the report.
+//! The dry run of an import from a running Redis. `survey` measures the source's keys, `advice`
+//! recommends flags for the causet nodes, and `assessment` builds the report.
 
 mod advice;
 mod assessment;

@@ -1,4 +1,5 @@
-//! Reads all keys of the source for a dry run, and sums up what they would take in a store.
+//! Reads all keys of the source for a dry run, and estimates the memory that they would take in
+//! causet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +41,7 @@ pub(super) struct KeySurvey {
     pub(super) with_workers: BTreeSet<u32>,
     /// True if the server refuses to name the consumer groups of a stream.
     pub(super) are_groups_hidden: bool,
-    /// The size of the largest string, field or member as JSON.
+    /// The size in bytes of the largest string, field or member, when encoded as JSON.
     pub(super) largest_bytes: usize,
     pub(super) omissions: Omissions,
     counter: KeyCounter,

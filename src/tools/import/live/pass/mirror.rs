@@ -1,8 +1,10 @@
-//! Makes one database of the cluster equal to one of the source, apart from clients' writes.
+//! Makes a database of the cluster equal to a database of the source Redis, except for the keys
+//! that clients of causet have written.
 //!
-//! Every change takes the same round: read the keys' versions, claim the keys in the journal, write
-//! them if they are unchanged, and record the results. A key whose write has failed takes another
-//! round, so no write is repeated blindly.
+//! Each group of keys goes through four steps: read the keys' versions, announce the writes in the
+//! journal, write each key on the condition that its version is unchanged, and record the results.
+//! If a write fails, its key goes through all four steps again, so no write is retried without a
+//! fresh read.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +37,7 @@ const TOO_LARGE: &str =
 pub(super) struct Pass {
     pub(super) cluster: ClusterSession,
     pub(super) tally: Tally,
-    /// The cluster may delete the keys under these prefixes by itself.
+    /// The cluster may evict the keys under these prefixes.
     pub(super) evictable_prefixes: Vec<String>,
     /// The keys that the import may copy and delete.
     pub(super) filter: KeyFilter,
@@ -49,10 +51,10 @@ impl Pass {
     }
 }
 
-/// Makes one database of the cluster equal to one of the source Redis, except for keys that clients
-/// of causet have written.
+/// Makes one database of the cluster equal to a database of the source Redis, except for keys that
+/// clients of causet have written.
 pub(super) struct Mirror {
-    /// The database of the cluster.
+    /// The number of the target database in the cluster.
     database: u32,
     journal: Journal,
     /// The keys that earlier runs copied, and that the scan has not found at the source.
@@ -150,7 +152,8 @@ impl Mirror {
         }
     }
 
-    /// Records that the source has a key of this name, and returns the cluster's key.
+    /// Records that the source has a key of this name, and returns the name that this key has in
+    /// the cluster.
     fn note_found(&mut self, name: &[u8]) -> String {
         let key = self.key(name);
         self.surviving += u64::from(self.missing.remove(&NameHash::of(&key)));
@@ -223,8 +226,9 @@ impl Mirror {
         })
     }
 
-    /// Returns a warning if the source lacks so many copied keys (`count`) that it has probably
-    /// lost them instead of deleting them. A database whose keys are evictable gets no warning.
+    /// Returns a warning if the source has probably lost data. `count` is the number of earlier
+    /// copied keys that the source lacks, and is suspicious if it far exceeds the number that
+    /// remain. A database whose keys are evictable gets no warning.
     pub(super) fn doubt_about_deleting(&self, pass: &Pass, count: u64) -> Option<String> {
         let database = self.database;
         (count >= SUSPECT_RATIO * self.surviving.max(1) && !self.is_cache(pass))
@@ -287,7 +291,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// Returns the updates that need a write, and counts the others.
+    /// Returns the updates that need a write. The other updates are counted in the tally as
+    /// unchanged, deleted, evicted or left out.
     async fn select<'a>(
         &self,
         pass: &mut Pass,

@@ -1,11 +1,13 @@
-//! The order of a pass: it waits for the replicas, deletes stale copies, copies, deletes the keys
-//! that have ended meanwhile, and waits for the replicas again.
+//! Runs one pass (one complete copy) of the source Redis. The pass waits until the replicas are in
+//! sync, deletes the copies of keys that the source lacks, and copies new and changed keys. It then
+//! deletes the copies of keys that expired or were deleted meanwhile, and waits for the replicas
+//! again.
 //!
 //! | module | job |
 //! |---|---|
-//! | `writes` | the text of conditional writes |
-//! | `update` | the change that one key needs |
-//! | `mirror` | the pass over one database |
+//! | `writes` | builds the JSON of conditional writes |
+//! | `update` | writes the change that one key needs |
+//! | `mirror` | copies one database |
 
 mod mirror;
 mod update;
@@ -163,8 +165,9 @@ async fn delete_stale(
             }
         }
     }
-    // Under `--match`, the journal keeps its records of absent keys. A record holds only a hash of
-    // its key, and a hash cannot be compared with a pattern.
+    // If `--match` is given, the journal's records of absent keys are not erased, because the
+    // import cannot tell which of these keys are selected. A record holds only a hash of its key,
+    // and a hash cannot be compared with a pattern.
     if options.overwrites && !options.filter.has_patterns() {
         for (mirror, _) in mirrors {
             mirror.forget_absent(&mut pass.cluster).await?;
@@ -173,8 +176,8 @@ async fn delete_stale(
     Ok(())
 }
 
-/// Fails unless the import may continue and delete `count` keys. Asks the user, except under
-/// `--yes`. `doubts` are the signs that the source is the wrong one, or has lost data.
+/// Fails unless the import may continue and delete `count` keys. Asks the user, unless `--yes` is
+/// given. `doubts` are the signs that the source is the wrong one, or has lost data.
 fn confirm(options: &CopyOptions, count: u64, doubts: &[String]) -> Result<(), String> {
     if options.deletion == Deletion::Confirmed {
         if doubts.is_empty() || options.overwrites {

@@ -1,4 +1,5 @@
-//! The change that one key needs, and one attempt to write a group of such changes.
+//! Describes the change that makes a key of the cluster match the source Redis, and writes groups
+//! of such changes. Retries are left to the caller.
 
 use std::time::Duration;
 
@@ -77,7 +78,8 @@ pub(super) enum Attempt {
 }
 
 /// Makes one attempt to write each key. A large key is always alone in `updates`. While a large key
-/// is written, `journal` is saved regularly so that the key's `Claimed` record stays valid.
+/// is written, `journal` is saved regularly so that the `Claimed` record, which announces the
+/// write, does not expire.
 pub(super) async fn attempt(
     cluster: &mut ClusterSession,
     journal: &mut Journal,

@@ -1,5 +1,5 @@
-//! The entries of a batch write, as JSON text. Each write applies only if its key still has the
-//! version that was read.
+//! Builds the JSON text of the individual writes in a batch request. Each write applies only if its
+//! key still has the version that the import last saw.
 
 use crate::core::request::RedisType;
 use crate::redis::portable;

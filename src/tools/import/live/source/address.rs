@@ -25,14 +25,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(70);
 
-/// The credentials that the URL does not hold.
+/// The credentials for the source Redis that the user gives outside its URL.
 pub(crate) struct SourceCredentials {
     /// Used only if the URL has no password before its host.
     pub(crate) password: Option<String>,
     pub(crate) tls: SourceTls,
 }
 
-/// The certificates for a URL with TLS.
+/// The TLS settings for connecting to the source Redis.
 pub(crate) enum SourceTls {
     /// The system's certificates are trusted.
     System {
@@ -43,7 +43,7 @@ pub(crate) enum SourceTls {
     Custom(Arc<ClientConfig>),
 }
 
-/// A Redis server. It is displayed without its credentials.
+/// The address and connection settings of a Redis server. `Display` omits the credentials.
 pub(crate) struct SourceAddress {
     client: Client,
     /// A TLS configuration to use instead of the one in `client`, because the Redis client library
@@ -54,12 +54,13 @@ pub(crate) struct SourceAddress {
 }
 
 impl SourceAddress {
-    /// True if the user has meant a server instead of a file, even if the URL is mistyped.
+    /// True if `text` looks like a server's URL, even a mistyped one, instead of a file name.
     pub(crate) fn is_url(text: &str) -> bool {
         url::is_url(text)
     }
 
-    /// Reads the files of `credentials`, and contacts no server. Warns of ignored parts of the URL.
+    /// Parses the URL `text`, and prints a warning for each part that is ignored. Reads the
+    /// certificate files that `credentials` names, but contacts no server.
     pub(crate) fn parse(text: &str, credentials: SourceCredentials) -> Result<Self, String> {
         let url = SourceUrl::parse(text)?;
         for warning in &url.warnings {

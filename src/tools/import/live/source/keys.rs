@@ -28,7 +28,7 @@ pub(super) const PAGE_BYTES: usize = 64 << 10;
 /// The size that is assumed for each field or member if the server refuses MEMORY USAGE.
 const ASSUMED_PART_BYTES: usize = 1 << 10;
 
-/// A key's type and size.
+/// The type and size of a key in the source Redis.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
     pub(crate) kind: RedisType,
@@ -297,7 +297,8 @@ fn ask_shape(commands: &mut Pipeline, name: &[u8], kind: RedisType) {
     }
 }
 
-/// Takes all replies to [`ask_shape`], even after an error. Returns the reply of PTTL too.
+/// Returns a key's type and size, and the reply to PTTL. Consumes all replies to the commands of
+/// [`ask_shape`], even after an error, so that the next key gets its own replies.
 fn take_shape(replies: &mut Replies, kind: RedisType) -> Result<(Shape, i64), String> {
     let length = replies.take::<usize>();
     let ttl_ms = replies.take();

@@ -1,4 +1,4 @@
-//! A connection to the Redis server that is copied, and that server's description of itself.
+//! A connection to the Redis server that is copied, and a parser for that server's reply to INFO.
 
 pub(super) mod address;
 pub(super) mod keys;
@@ -158,7 +158,8 @@ impl ServerInfo {
         self.text(name).parse().unwrap_or(0)
     }
 
-    /// Returns a part of a field, such as `keys` of `db0:keys=7,expires=0`.
+    /// Returns the text after `name=` in the INFO field `field`. For `db0:keys=7,expires=0`, the
+    /// field `db0` and the name `keys` give `7`.
     fn part(&self, field: &str, name: &str) -> Option<&str> {
         let parts = self.text(field).split(',');
         let mut parts = parts.filter_map(|it| it.split_once('='));
@@ -188,7 +189,8 @@ impl ServerInfo {
         online.filter_map(|it| Some((self.part(it, "ip")?, self.part(it, "port")?.parse().ok()?)))
     }
 
-    /// Fails unless the server is a Redis that has all the data.
+    /// Fails if the server is unsuitable as a source: a node of a Redis Cluster, a Sentinel, a
+    /// causet node, or a replica that has lost its master.
     pub(super) fn check_is_whole(&self) -> Result<(), &'static str> {
         let modes = [self.text("redis_mode"), self.text("server_mode")];
         if self.number("cluster_enabled") == 1 || modes.contains(&"cluster") {

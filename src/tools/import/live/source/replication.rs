@@ -1,7 +1,9 @@
-//! A master and its replicas are one source. A replica is current once it has its master's writes.
+//! Handles a source Redis that uses replication. The import treats a master and its replicas as the
+//! same source, and can wait until a replica has all of its master's writes.
 //!
-//! A replica cannot tell that it is behind: its link counts as up for a minute after the last byte.
-//! Only a comparison with the master's offset in the replication stream shows the lag.
+//! A Redis replica cannot tell that it is behind: it reports the link to its master as up for a
+//! minute after the last byte arrived. Only a comparison with the master's offset in the
+//! replication stream shows the lag.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,8 +26,9 @@ const CHAIN_MAX: usize = 8;
 
 /// The addresses and IDs by which the import recognizes the source of an earlier run.
 ///
-/// The ID of a promoted replica's former master, `master_replid2`, is left out. A restored backup
-/// and a detached replica have that ID too, and both lack the latest deletes, such as logouts.
+/// `master_replid2`, the replication ID of a server's former master, is left out on purpose. A
+/// restored backup or a detached replica also reports that ID, but lacks the latest deletes, such
+/// as logouts. Such a server must not pass for the earlier source.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lineage {
     /// The addresses of the source, and of the master and replicas that the source reports.
@@ -52,7 +55,8 @@ impl Lineage {
     }
 
     fn add(&mut self, address: &SourceAddress, info: &ServerInfo) {
-        // IDs of only zeros are ignored, because some imitations of Redis report them.
+        // An all-zero ID is ignored. Some Redis-compatible servers report such an ID, so it
+        // identifies no particular server.
         let ids = ["run_id", "master_replid"].map(|it| info.text(it).to_owned());
         self.ids
             .extend(ids.into_iter().filter(|it| it.contains(|c| c != '0')));
@@ -107,7 +111,7 @@ impl Lineage {
     }
 }
 
-/// Follows a chain of replicas to its master. Returns that server's address and description.
+/// Follows a chain of replicas to its master. Returns that server's address and its reply to INFO.
 async fn find_master(
     address: &SourceAddress,
     replica: &ServerInfo,

@@ -1,6 +1,6 @@
-//! Reads the URL of a Redis as applications' settings spell it.
+//! Parses a Redis URL, including the variants that client libraries and frameworks use.
 //!
-//! No message quotes the URL, because a mistyped one can have its password anywhere.
+//! No error message quotes the URL, because in a mistyped URL the password could be anywhere.
 
 use std::path::Path;
 
@@ -28,11 +28,11 @@ const EXPECTED: &str = "expected redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABAS
 
 const MALFORMED: &str = "the URL is malformed";
 
-/// The contents of a URL. It has no `Debug`, because it holds a password.
+/// A parsed Redis URL. The type does not implement `Debug`, because it holds a password.
 pub(super) struct SourceUrl {
     /// The server, with the credentials that precede the host in the URL.
     pub(super) info: ConnectionInfo,
-    /// `None` stands for all databases.
+    /// The database that the URL names. `None` means that all databases are copied.
     pub(super) database: Option<u32>,
     /// The user name in the URL's query string.
     pub(super) user: Option<String>,
@@ -42,7 +42,7 @@ pub(super) struct SourceUrl {
     pub(super) warnings: Vec<String>,
 }
 
-/// True if the user has meant a server instead of a file, even if the URL is mistyped.
+/// True if `text` looks like a server's URL, even a mistyped one, instead of a file name.
 pub(super) fn is_url(text: &str) -> bool {
     let lower = unquoted(text).to_lowercase();
     let start = lower.split([':', '/']).next().unwrap_or_default();
@@ -190,7 +190,7 @@ impl Query {
     }
 
     fn warnings(&self) -> Vec<String> {
-        // With a password in the query, the ignored parameters are not named. They may be the rest
+        // If the query has a password, the ignored parameters are not named. They may be the rest
         // of a password that contains &.
         if self.password.is_some() && !self.ignored.is_empty() {
             return vec![

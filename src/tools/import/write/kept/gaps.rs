@@ -1,8 +1,10 @@
-//! Finds the parts of an entry that an existing key has lost. It does no I/O.
+//! Finds the fields, members and increments of an exported entry that the existing key has lost.
+//! This module does no I/O.
 //!
-//! A patch to a lost key creates the key again. The aim is the value that the key would have
-//! without the loss: the entry, with the newer patches on top. A key from a PUT has replaced the
-//! entry, and a key that is older than the export has never lost the entry.
+//! If the cluster loses a key, a client's next patch recreates the key with only the patched parts.
+//! The import aims for the value that the key would have without the loss: the exported value with
+//! the newer patches applied. Two kinds of key need no repair: a key that a newer PUT has
+//! overwritten, and a key that has existed since before the export.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -61,8 +63,8 @@ impl Gap {
     pub(super) const OTHER_TYPE: Self =
         Self::Unfillable("its earlier value, which has another type");
 
-    /// Returns the parts of `slice` that the `stored` collection lacks, if any. Patches must have
-    /// created that collection since the export.
+    /// Returns the parts of `slice` that the `stored` collection lacks, if any. The caller must
+    /// have checked that a patch created the stored collection after the export.
     pub(super) fn of_slice(
         kind: CollectionType,
         slice: &[CollectionPart<'_>],
@@ -156,7 +158,7 @@ impl Gap {
     }
 }
 
-/// Returns a text such as "3 fields", for parts of `entry`.
+/// Returns a text such as "3 fields" or "3 members", depending on the type of `entry`.
 pub(super) fn describe_parts(entry: &ImportEntry, count: usize) -> String {
     let has_members = entry.value.starts_with('[') || is_sorted_set(&entry.key, &entry.value);
     pluralize(count as u64, if has_members { "member" } else { "field" })

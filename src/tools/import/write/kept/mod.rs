@@ -1,5 +1,6 @@
-//! Examines the keys that an import has not overwritten, and restores the parts that they have
-//! lost.
+//! Handles the keys that already exist when `--missing` or `--merge` is given. Compares each key
+//! with its exported value, and reports the fields, members and increments that the key has lost.
+//! `--merge` also restores them.
 
 mod gaps;
 mod sliced;
@@ -26,11 +27,11 @@ const TOUCH_LEVEL: u64 = 3;
 /// replica need not build the whole value.
 const WHOLE_MAX_BYTES: usize = 8 << 10;
 
-/// The treatment of existing keys under `--missing` or `--merge`.
+/// The settings for handling keys that already exist, if `--missing` or `--merge` is given.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeptKeys {
-    /// The Unix time of the export. A key that was created at or before this time cannot have been
-    /// lost since.
+    /// The Unix time of the export. A stored key that was created at or before this time has
+    /// existed ever since, and so has lost nothing.
     pub(crate) exported_ms: u64,
     /// True if missing parts are added to existing keys. Otherwise such keys are only reported.
     pub(crate) merges: bool,
@@ -260,7 +261,7 @@ impl KeptKeys {
     }
 
     /// Reads `keys` in one batch, and returns one result for each. Transient failures are retried
-    /// only under `--merge`.
+    /// only if `--merge` is given.
     async fn read(
         self,
         at: &Destination,
@@ -306,10 +307,10 @@ impl KeptKeys {
     }
 }
 
-/// Returns the `expire` member of a patch that restores the entry's deadline. Returns `None` below
-/// level 3, because an import does not raise the cluster's level to restore a deadline. Also
+/// Returns the value of `expire` for a patch that restores the entry's deadline. Returns `None`
+/// below level 3, because an import does not raise the cluster's level to restore a deadline. Also
 /// returns `None` if the stored key expires later than the entry, because the stored key does not
-/// show whether the patch that set its deadline had `ttl` or `expire`.
+/// show whether its deadline came from a patch's `ttl` member or from its `expire` member.
 async fn lost_deadline(
     at: &Destination,
     entry: &ImportEntry,

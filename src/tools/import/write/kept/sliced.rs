@@ -1,4 +1,5 @@
-//! Examines a collection one slice at a time, because the stored value may be too large to read.
+//! Compares an imported collection with the existing key, a slice of fields or members at a time,
+//! because the stored value may be too large to read.
 
 use super::gaps::{Gap, describe_parts};
 use super::{Extent, KeptKeys, unfillable};
@@ -30,8 +31,8 @@ impl KeptKeys {
         )
     }
 
-    /// Compares each slice with the stored value, and adds the missing fields or members under
-    /// `--merge`. Fails if the key cannot be read.
+    /// Compares each slice with the stored value, and adds the missing fields or members if
+    /// `--merge` is given. Fails if the key cannot be read.
     async fn settle_slices(
         self,
         at: &Destination,
