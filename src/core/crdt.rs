@@ -19,14 +19,16 @@
 //!   deadline.
 //! - The [`Parts`] are the other cells, and sums over them. The sums make a patch cost only as much
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
-//! - The dependencies of all its patches and touches.
+//! - The merged causal dependencies of all the key's patches and touches.
 //!
-//! Invariants: the sums of the parts agree with the incarnations, so every change of the
-//! incarnations is followed by [`Parts::follow`] or [`Parts::recounted`]. Each TTL override knows
-//! whether anything belongs to its incarnation. No request and no step visits all ended
-//! incarnations, which an outage lets grow without bound (ADR 53).
+//! There are three invariants. First, the sums over the parts agree with the incarnations, so every
+//! change of the incarnations is followed by [`Parts::follow`] or [`Parts::recounted`]. Second,
+//! each TTL override records whether any value still belongs to its incarnation. Third, no request
+//! and no background step visits all expired incarnations, because their number grows without bound
+//! while an outage delays garbage collection (ADR 53).
 //!
-//! Start with `counter`, which has a longer example, and `KeyCells::apply`, which is the merge.
+//! Start with `counter`, which has a longer example, and `KeyCells::apply`, which is the merge. The
+//! child modules are:
 //!
 //! - `counter`, `object`, `set`, `list` and `string` have the rules of each type. The first four
 //!   see the parts through `LiveParts`, which decides what has expired.
@@ -125,9 +127,9 @@ impl KeyCells {
         cells
     }
 
-    /// Merges the changes of one write into the key. Returns the earliest time at which a reader
-    /// sees a difference: zero for a new value, and [`Timestamp::MAX`] for a TTL override that
-    /// affects no value. Returns `None` if no change had an effect.
+    /// Merges the changes of one write into the key. Returns the earliest time at which readers see
+    /// a difference, or `None` if no change had an effect. That time is zero for a new value, which
+    /// is visible at once, and [`Timestamp::MAX`] for a TTL override that affects no value.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],
@@ -148,7 +150,8 @@ impl KeyCells {
 
     /// The merge rule: true if `cell` wins against the stored cell with its name, and the key's
     /// version does not erase `cell`. The larger write ID wins, except between shares. A `Continue`
-    /// is dropped if the cell that it continues is gone.
+    /// change only updates an existing cell, so it is rejected if the key has no cell with that
+    /// name.
     fn accepts(&self, change: &CellChange, cell: &Cell) -> bool {
         let is_later = if cell.share().is_some() {
             // Shares (one writer's total for one field) are ordered by their first write, then
@@ -296,8 +299,9 @@ impl KeyCells {
         self.len() - self.incarnations.cell_count()
     }
 
-    /// Runs one step of the search for the cells of `garbage` in a large key. The step may find no
-    /// cell. Returns `None` once the remaining garbage can be collected in one step.
+    /// Runs one step of the incremental search for the cells of `garbage` in a large key. The step
+    /// may find no cell. Returns `None` if no incremental search is needed, because the remaining
+    /// garbage can be collected at once.
     pub(crate) fn sweep(&mut self, garbage: &Garbage) -> Option<Sweep> {
         let mut sweep = self.garbage().next_cells_of(garbage)?;
         Arc::make_mut(self.parts.as_mut()?).swept_upto = sweep.last.take().map(Box::new);
@@ -329,7 +333,7 @@ impl KeyCells {
         }
     }
 
-    /// Frees the key's [`Parts`] if that structure holds no more cells.
+    /// Frees the key's [`Parts`] if that structure holds no cells.
     pub(crate) fn shrink(&mut self) {
         self.parts.take_if(|parts| parts.cells().len() == 0);
     }
@@ -403,8 +407,8 @@ impl KeyCells {
         self.incarnations.id_of(name).or_else(part)
     }
 
-    /// Returns the largest write ID of any TTL override or string, and of any patch that was
-    /// applied.
+    /// Returns the largest write ID among the key's TTL overrides, Redis strings and applied
+    /// patches.
     pub(crate) fn newest(&self) -> Option<WriteId> {
         let mut newest = self.parts.as_ref().and_then(|it| it.newest);
         self.incarnations
@@ -438,7 +442,7 @@ impl KeyCells {
         times
     }
 
-    /// True if a value that is not removed yet has a deadline beyond `after` and up to `upto`.
+    /// True if any value that the key still stores has a deadline in the range (`after`, `upto`].
     pub(crate) fn expires_between(&self, after: Timestamp, upto: Timestamp) -> bool {
         let deadlines = after.next()..=upto.min(Timestamp::MAX.previous());
         deadlines.contains(&self.incarnations.lifetime().live_until())
@@ -497,17 +501,18 @@ impl KeyCells {
         self.ends().last
     }
 
-    /// Returns the sum of the hashes of the cells whose deadline is in `ends`. The sum includes the
-    /// hashes of the last PUT's fields or members that cells override. TTL overrides have no hash,
-    /// so a touch changes no fingerprint.
+    /// Returns the sum of the hashes of the cells whose deadline is in `ends`. If cells override
+    /// fields or members of the last PUT, the hashes of those fields or members are added too. TTL
+    /// overrides have no hash, so moving a deadline changes no hash of a value.
     pub(crate) fn hash_of(&self, key: &Key, ends: RangeInclusive<Timestamp>) -> u64 {
         let leader = self
             .incarnations
             .leader()
             .filter(|it| !it.is_removed && ends.contains(&it.deadline));
         let string = leader.map_or(0, |it| {
-            // The string replaces the PUT's value, so the hash that the store adds for the PUT is
-            // subtracted. Another replica may already have collected that PUT.
+            // The store adds a hash for the key's last PUT, which is subtracted here because the
+            // string replaces the PUT's value. Replicas must agree on the hash even if one of them
+            // has already garbage-collected the PUT.
             let put = self
                 .incarnations
                 .version_incarnation()
@@ -547,8 +552,8 @@ impl KeyCells {
         sum
     }
 
-    /// Returns what the cells add to their slot's summary. `expiring_hash` includes only the values
-    /// that expire at or after `cutoff`.
+    /// Returns the counts, bytes and hashes that the cells add to their slot's summary.
+    /// `expiring_hash` includes only the values that expire at or after `cutoff`.
     pub(crate) fn summary(&self, key: &Key, cutoff: Timestamp) -> StoreSummary {
         if self.len() == 0 {
             return StoreSummary::default();
@@ -589,7 +594,8 @@ impl KeyCells {
         }
     }
 
-    /// True if the key consists of one Redis string cell, and at most that string's TTL override.
+    /// True if the key has one Redis string cell and no other cell, except possibly that string's
+    /// TTL override.
     pub(crate) fn is_lone_string(&self) -> bool {
         self.parts.is_none() && self.incarnations.lone_string().is_some()
     }

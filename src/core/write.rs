@@ -5,14 +5,15 @@
 //! A write's timestamp is larger than those of its dependencies, so a write always wins over the
 //! versions that its client had seen.
 //!
-//! The write of a PUT has a [`value`]. The write of a [`patch`] has a [`cell`] for each part of the
-//! value that it changes. The cells follow from a [`plan`], and belong to an [`incarnation`]. This
-//! folder has only the data types; the rules by which cells merge are in `core::crdt`.
+//! A PUT writes a [`value`]. A [`patch`] writes a [`cell`] for each part of the value that it
+//! changes. A [`plan`] determines these cells, and each cell belongs to an [`incarnation`] of the
+//! key. This folder has only the data types; the rules by which cells merge are in `core::crdt`.
 //!
 //! Start with [`Write`], [`Version`] and [`Content`]. The other modules define the forms of data:
 //!
 //! - `cell_name`: the names of cells, and their order.
-//! - [`share`] and [`decimal`]: one writer's total for a field, and its exact number.
+//! - [`share`] and [`decimal`]: one writer's total for a field, and the fixed-point type of that
+//!   total.
 //! - [`element`] and [`score`]: the parts of lists, streams and sorted sets.
 //! - `string`, [`boxes`] and `label`: Redis strings and names, and their forms in JSON.
 
@@ -76,14 +77,14 @@ pub struct Merged {
     pub value: Option<Value>,
     /// The key's deadline, if the key exists and has a deadline.
     pub deadline: Option<Timestamp>,
-    /// The first deadline of any part of the value, if the parts have different deadlines.
+    /// The earliest time at which a part of the value expires while other parts stay. `None` if all
+    /// parts have the same deadline.
     pub changes_at: Option<Timestamp>,
     /// The latest deadline of a part that has expired; zero if there is none.
     pub expired_upto: Timestamp,
     /// A hash of the key and of the writes that make up the key's value.
     pub fingerprint: u64,
-    /// The writes that were made to the key itself, excluding the writes on which those writes
-    /// depend.
+    /// The writes to this key, without their dependencies.
     pub writes: Dependencies,
 }
 
@@ -157,8 +158,8 @@ impl Dependencies {
         self.clock.merge(&other.clock);
     }
 
-    /// True if this set includes every dependency in `other` that may be a write to a key in
-    /// `range`.
+    /// True if this set includes all dependencies of `other`, ignoring those that cannot be writes
+    /// to a key in the shard range `range`.
     pub fn includes_in(&self, other: &Self, range: ShardRange) -> bool {
         let overlaps = |it: ShardRange| {
             it == range || !it.is_sibling_of(range) && SlotSet::of_range(it).intersects_range(range)
@@ -305,8 +306,8 @@ impl Write {
         self.version.id
     }
 
-    /// True unless the write bundles cells that other writes have made. Only a repair may send such
-    /// a bundle.
+    /// True if this is one original write. False if it bundles cells from other writes, which only
+    /// a repair may send.
     pub fn is_single(&self) -> bool {
         let is_own = |it: &CellChange| it.cell().is_some_and(|cell| cell.id == self.id());
         (self.version.content.cell_changes()).is_none_or(|changes| changes.iter().all(is_own))

@@ -38,8 +38,8 @@ impl DatabaseSizes {
         }
     }
 
-    /// Subtracts an expired key from its database's counts, which include the key until its
-    /// removal.
+    /// Subtracts a key that has expired but is still stored from its database's counts. The counts
+    /// would otherwise include the key until its removal.
     pub(crate) fn hide(&mut self, key: &Key) {
         if let Some(database) = database_of(key) {
             let size = &mut self.0[database];

@@ -1,8 +1,10 @@
-//! Judges the resident memory of the process against its limit (protocol §24, ADR 39).
+//! Compares the resident memory of the process with the memory limit, and chooses a countermeasure
+//! (protocol §24, ADR 39).
 //!
-//! The store's account omits snapshots, requests in progress and the allocator's unused blocks. As
-//! the resident memory nears the limit, the node gives up what costs its users least. The last
-//! tenth of the limit is for the kernel's buffers, and for the growth between two measurements.
+//! The store's own byte count omits snapshots, requests in progress and the allocator's unused
+//! blocks, so the resident memory is measured too. As it nears the limit, the node takes the least
+//! disruptive countermeasures first. The last tenth of the limit is reserved for the kernel's
+//! buffers, and for the growth between two measurements.
 
 use crate::core::Millis;
 
@@ -17,7 +19,7 @@ const COPIES_OF_A_VALUE: u64 = 8;
 /// includes those listed before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum MemoryPressure {
-    /// The node has room.
+    /// Memory is not short, so no countermeasure is needed.
     #[default]
     None,
     /// The store copies its values to new allocations, so that the allocator can free sparse pages.
@@ -29,7 +31,7 @@ pub enum MemoryPressure {
     /// The evictable keys (the cache) may not grow. Once few of them are left, the store counts as
     /// full.
     RefuseGrowth,
-    /// The node takes no value from a client or a peer.
+    /// The node accepts no new values, from clients or from peers.
     RefuseValues,
 }
 
@@ -57,10 +59,12 @@ impl MemoryPressure {
     }
 }
 
-/// Returns the stored bytes at which a node with this memory limit takes no more values.
+/// Returns the store size, in bytes, at which a node with the memory `limit` accepts no more
+/// values.
 ///
-/// Peers' writes can take a store beyond its own limit. The threshold of `RefuseValues` alone would
-/// then leave too little memory to send, persist or load the large values that the store has.
+/// Writes from peers can take a store beyond `store_max_bytes`. If the node refused values only at
+/// the `RefuseValues` threshold, too little memory would be left to send, persist or load the
+/// largest stored values.
 pub fn store_ceiling(limit: u64, store_max_bytes: u64, body_max_bytes: u64) -> u64 {
     // The body size is capped here, so that a large setting does not push the ceiling below what a
     // reshard may need.
@@ -131,8 +135,9 @@ impl MemoryUse {
         (room / GROWTH_PER_MS).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS)
     }
 
-    /// True if an export must be aborted, given the resident bytes at its start. A node under
-    /// pressure can still be backed up, as long as the export takes no further memory.
+    /// True if an export must be aborted: memory is short, and has grown by more than 1/32 of the
+    /// limit since the export began. An export that needs less memory continues, so a node that is
+    /// short of memory can still be backed up.
     pub fn ends_export_from(self, resident_at_start: u64) -> bool {
         self.pressure >= MemoryPressure::EndExports
             && self.resident > resident_at_start + self.limit / 32

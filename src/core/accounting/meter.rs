@@ -1,4 +1,5 @@
-//! Counts the store's work, so that a job can end its step at a budget (protocol §24).
+//! Counts the store's work, so that a background job can yield once it has used up the budget of
+//! one step (protocol §24).
 //!
 //! The unit is a *key*: the work to look up or change one key or cell. The meter counts work and
 //! not time, so that a simulation replays exactly and a test needs no clock.
@@ -16,13 +17,13 @@ const BYTES_PER_SCAN: usize = 8;
 pub struct JobPace {
     /// The number of keys after which a step ends.
     pub budget: u64,
-    /// The wait before a job's next step, in milliseconds. A simulation needs such a wait, because
-    /// simulated steps take no time, so no other event would come between them.
+    /// The wait before a job's next step, in milliseconds. Steps take no time in a simulation, so
+    /// only this wait lets other events run between the steps there.
     pub pause_ms: u64,
 }
 
 impl JobPace {
-    /// Steps of about a millisecond, without a wait.
+    /// The default pace: each step takes about a millisecond, and the next step follows at once.
     pub const DEFAULT: Self = Self {
         budget: 1_000,
         pause_ms: 0,

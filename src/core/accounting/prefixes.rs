@@ -22,7 +22,7 @@ impl KeyPrefixes {
         Self(prefixes.into())
     }
 
-    /// True if the set has no key.
+    /// True if there are no prefixes, so that no key matches.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -33,7 +33,7 @@ impl KeyPrefixes {
             .any(|prefix| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
-    /// Iterates in byte order.
+    /// Iterates over the prefixes in byte order.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }

@@ -1,7 +1,8 @@
-//! Finds the slots in which a value is due to expire, or a tombstone to be collected.
+//! Finds the slots in which a value is due to expire, or a tombstone is due for garbage collection.
 //!
 //! A queue of single keys would take more memory than a small key does. The store therefore queues
-//! slots, each by its earliest time, and scans a slot's times when it is due.
+//! slots, each by the earliest due time of its keys, and scans the due times of a slot's keys once
+//! the slot is due.
 //!
 //! Invariant: a slot's time in a queue is at or before the due time of each key in the slot. The
 //! slot's time is earlier if the first key to be due has since been overwritten.

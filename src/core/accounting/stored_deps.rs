@@ -1,8 +1,8 @@
 //! The form in which the store keeps a version's dependencies until they are stable.
 //!
-//! Becoming stable takes seconds, in which a large store's allocations leave the CPU's cache.
-//! Freeing them and using their memory again would then cost a cache miss each. A short list is
-//! therefore kept inline.
+//! Dependencies take seconds to become stable. In a large store, a separate allocation would leave
+//! the CPU's cache in that time, so freeing it and reusing its memory would each cost a cache miss.
+//! A short dependency clock is therefore stored inline.
 
 use std::sync::Arc;
 

@@ -8,8 +8,8 @@ pub struct StoreSummary {
     /// The number of tombstones of keys and of cells. A cell's tombstone does not count while it
     /// hides a field or member of the key's last PUT.
     pub tombstones: u64,
-    /// The number of `tombstones` that a DELETE or a removal has left in keys that are not
-    /// evictable.
+    /// How many of the `tombstones` come from a DELETE or a removal, as opposed to an expiry.
+    /// Tombstones in evictable keys are not counted.
     pub deletes: u64,
     /// The number of cells, including tombstones.
     pub cells: u64,
@@ -27,7 +27,8 @@ pub struct StoreSummary {
     /// write ID. Replicas with the same values have the same checksum. It excludes tombstones and
     /// expiring values, because replicas remove those at different times.
     pub hash: u64,
-    /// Like `hash`, for the values that expire at or after the cutoff time of the latest digest.
+    /// A checksum like `hash`, over the values that have a deadline. It includes only deadlines at
+    /// or after a cutoff time, which the latest digest (a comparison of replicas) has set.
     pub expiring_hash: u64,
 }
 

@@ -1,8 +1,9 @@
-//! The keys and bytes under a prefix, by the next level of their names (ADR 43).
+//! Sums the keys and bytes under a key prefix, grouped by the next segment of the keys' names, as
+//! `du` does for directories (ADR 43).
 //!
-//! Tallies of disjoint slots add up. A tally keeps a bounded number of prefixes, and folds the
-//! smallest into `other`. Slots are random samples of the keys, so a large prefix rarely loses a
-//! part in that way.
+//! The tallies of disjoint slots can be added together. A tally keeps a bounded number of prefixes,
+//! and moves the usage of the smallest prefixes into `other`. Each slot is a random sample of the
+//! keys, so the usage of a large prefix is rarely moved there.
 //!
 //! Invariant: `total` is the sum of `prefixes`, `direct` and `other`.
 

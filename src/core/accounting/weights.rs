@@ -1,9 +1,9 @@
 //! The bytes that keys, values and cells count against the store limit (protocol §8).
 //!
-//! Each figure is the average memory of its structure, including the spare room of the tables that
-//! hold it. `tests/memory` compares them with a counting allocator. The slots' own tables, up to 6
-//! MiB, are left out. A small patched key counts at its packed size even while it is unpacked for
-//! use.
+//! Each figure is the average memory of one structure, including the spare capacity of the tables
+//! that hold the structure. `tests/memory` checks the figures against a counting allocator. The
+//! slots' own tables, up to 6 MiB, are left out. A small key with cells always counts at its packed
+//! (encoded) size, even while it is unpacked for use.
 
 use super::stored_deps::INLINE_ENTRIES;
 use crate::core::id::Key;
@@ -13,13 +13,14 @@ use crate::core::write::{Value, Version};
 /// The bytes of a key's record, including its entries in the slot's hash table and in the key
 /// index.
 pub(crate) const RECORD: usize = 88;
-/// The bytes for a record's cleanup time, at which the record expires or can be garbage-collected.
+/// The bytes for storing the time at which a key's record expires or can be garbage-collected.
 pub(crate) const MARK: usize = 10;
 /// The bytes for a version's dependencies, which are stored until they are pruned.
 const DEPENDENCIES: usize = 128;
 /// The extra allocation for dependencies that have too many entries to be stored inline.
 const SHARED_DEPENDENCIES: usize = 48;
-/// The allocation of a clock in a key with cells, without the clock's entries.
+/// The fixed heap bytes of a vector clock in a key that has cells. Each entry of the clock adds
+/// `CLOCK_ENTRY` bytes.
 pub(crate) const CLOCK: usize = 32;
 pub(crate) const CLOCK_ENTRY: usize = 48;
 /// The fixed bytes of a key that has cells. They cover the key's version, its first TTL override,
@@ -55,7 +56,8 @@ pub(crate) const BUCKET: usize = 128;
 pub(crate) const CELL_ENTRY: usize = 48;
 /// The bytes of a member's entry in the score index of its sorted set.
 pub(crate) const RANK: usize = 40;
-/// The allocation of a [`Cell`](crate::core::write::cell::Cell), or of a template.
+/// The heap bytes of a [`Cell`](crate::core::write::cell::Cell), or of a template (the metadata
+/// that similar cells share).
 pub(crate) const CELL: usize = 208;
 
 /// Returns the heap memory of a reference-counted string with this many bytes.
@@ -78,7 +80,7 @@ pub(crate) fn record(key: &Key, value: Option<&Value>) -> usize {
     RECORD + text(key.as_bytes().len()) + value.map_or(0, |it| allocation(it.size()))
 }
 
-/// Returns the weight of unpruned dependencies whose clock has this many entries.
+/// Returns the memory of a version's dependencies, if their clock has this many entries.
 pub(crate) fn dependencies(entries: usize) -> usize {
     if entries <= INLINE_ENTRIES {
         DEPENDENCIES

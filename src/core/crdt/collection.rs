@@ -1,7 +1,8 @@
 //! Reads single parts of an object, a set, a list or a stream, without merging the key's whole
 //! value (ADR 47).
 //!
-//! Invariant: a collection has exactly the parts of the merged value.
+//! Invariant: a `Collection` shows exactly the fields, members or elements that merging the whole
+//! value would give.
 
 pub(super) mod json_text;
 pub(super) mod version_parts;
@@ -22,7 +23,7 @@ use crate::core::write::label;
 use crate::core::write::score::Score;
 
 /// A read-only view of a hash, set, sorted set, list or stream: the key's live version (last PUT)
-/// and live cells. An absent key has neither.
+/// and live cells. For an absent key, both `version` and `cells` are `None`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Collection<'a> {
     pub(super) value_type: ValueType,
@@ -61,8 +62,8 @@ impl<'a> Collection<'a> {
                     summed.unwrap_or_else(|| self.score_lists().map(ScoreList::len).sum());
                 match in_cells + self.scores_of_version().count() {
                     scores @ 1.. if scores == self.len() => RedisType::SortedSet,
-                    // A sorted set whose members were all removed concurrently still has its
-                    // version, and keeps its type.
+                    // Concurrent removals can empty a sorted set without deleting its last PUT. The
+                    // key is then still a sorted set.
                     0 if self.version.is_some_and(VersionParts::has_scores) && self.len() == 0 => {
                         RedisType::SortedSet
                     }
@@ -133,8 +134,9 @@ impl<'a> Collection<'a> {
         })
     }
 
-    /// Iterates in order over the labels that sort after `label`. Yields `None` for a label without
-    /// a live part, so that the caller can bound its work.
+    /// Iterates in order over the fields, members or elements whose labels sort after `label`.
+    /// Yields `None` for each removed or expired one that it examines, so that the caller can bound
+    /// the work.
     pub(super) fn after(
         self,
         label: Option<&'a str>,

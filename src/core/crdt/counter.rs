@@ -1,4 +1,5 @@
-//! Counters: the sum of the version, the increments with an ID, and each writer's totals.
+//! Counters. A counter's value is the number in the key's last PUT, plus the increments that have a
+//! client-supplied ID, plus each writer's running totals.
 //!
 //! This is a CRDT in the manner of a PN-counter (Shapiro, Preguiça, Baquero and Zawirski, 2011). A
 //! *total* is a cell with the running sum of one writer's increments. Each writer changes only its
@@ -24,9 +25,9 @@
 //! again changes nothing. `KeyCells::apply` does this merge, and `Counter::sum` adds up the cells.
 //!
 //! A PUT or DELETE erases each total that began before it, including the total's later increments.
-//! To limit that loss, a writer keeps starting new totals while another replica is silent, and
-//! later *folds* them into one (protocol §22). `adding` and `number` handle the increments of Redis
-//! fields, scores and fractions, whose per-writer totals are called *shares*.
+//! To limit that loss, a writer keeps starting new totals while another replica is unreachable, and
+//! later *folds* (combines) these totals into one (protocol §22). `adding` and `number` handle the
+//! increments of Redis fields, scores and fractions, whose per-writer totals are called *shares*.
 
 pub(super) mod adding;
 pub(super) mod number;
@@ -64,8 +65,8 @@ impl<'a> Counter<'a> {
         )
     }
 
-    /// Returns the amount of the `$initial` increment. If several incarnations have such an
-    /// increment, the latest write wins.
+    /// Returns the counter's initial value, which is stored as an increment with the ID `$initial`.
+    /// If several incarnations have such an increment, the latest write wins.
     pub(super) fn initial(self) -> Option<i128> {
         self.initials()
             .max_by_key(|it| it.id())
@@ -92,9 +93,9 @@ impl<'a> Counter<'a> {
             .map(StoredCell::amount)
     }
 
-    /// Returns the ID and the amount of each increment that has a client's ID, sorted by ID.
-    /// `$initial` is left out: an import writes the counter by a PUT, which overrides the initial
-    /// value.
+    /// Returns the ID and the amount of each increment that has a client-supplied ID, sorted by ID.
+    /// The counter's initial value (the increment `$initial`) is left out. An import would not need
+    /// it, because an import writes the counter by a PUT, which overrides the initial value.
     pub(super) fn named_increments(self) -> Vec<(&'a str, i128)> {
         let cells = self
             .0
@@ -180,7 +181,8 @@ impl<'a> Counter<'a> {
         }
     }
 
-    /// Returns the writer's live totals that the cells of `plan` may replace, the latest first.
+    /// Returns this writer's live running totals that the planned write may add to or combine, the
+    /// latest first.
     fn open_totals(self, query: PatchQuery, plan: &PatchPlan) -> Vec<&'a StoredCell> {
         let context = query.context;
         let is_open = |cell: &&StoredCell| matches!(cell.name(), NameRef::Total(it) if it.timestamp > context.totals_ended_upto);

@@ -1,15 +1,16 @@
-//! Decides which cells of a key can be garbage-collected, and when (protocol §22).
+//! Decides which cells of a key can be garbage-collected, and when (protocol §22). The rules are:
 //!
 //! - The parts of an incarnation are collected together, once all have expired. Otherwise a late
 //!   touch would restore some of them, and different ones at each replica. In a large key, the
 //!   collection takes several steps.
-//! - The version's incarnation includes the cells that expire with it. They would otherwise
-//!   reappear under their own deadlines.
+//! - The cells that expire with the key's version (its last PUT) are collected together with that
+//!   version. They would otherwise reappear under their own deadlines.
 //! - A cell stays while it may hide a field or member of the version. A touch can restore an
 //!   expired value, so no cell is collected before an expired version is.
 //! - A TTL override is collected after the last part of its incarnation.
-//! - An expired string or version that does not give the key's value is collected alone. The one
-//!   that gives the value is collected together with all others, which would otherwise reappear.
+//! - An expired string or version that does not give the key's value is collected alone. The string
+//!   or version that does give the value is collected together with all the others, which would
+//!   otherwise reappear.
 
 use super::incarnations::{DeadlineSource, Incarnations};
 use super::parts::Parts;
@@ -30,8 +31,9 @@ pub(crate) enum Garbage {
     /// The key's whole value, if any: the version or the winning Redis string. Collecting this
     /// value also removes the cells that expire with it, all other strings, and any superseded PUT.
     Value,
-    /// The key's version, when a Redis string of another incarnation has superseded it. The cells
-    /// of patches whose `if-exists` relied on the version are collected too.
+    /// The key's version, when a Redis string of another incarnation has superseded it. If a patch
+    /// with `if-exists` was accepted because that version existed, the patch's cells are collected
+    /// too.
     OutvotedVersion,
     /// The expired cells of an incarnation.
     Incarnation(Incarnation),
@@ -81,8 +83,9 @@ impl<'a> KeyGarbage<'a> {
     }
 
     /// Returns the garbage of one kind that can be collected by `upto`, each item with its due
-    /// time. `includes` filters as in [`Self::first_collection`]. The list has at most `count_max`
-    /// each of ended strings, incarnations, TTL overrides and tombstones.
+    /// time. `includes` selects garbage by its creation time, as in [`Self::first_collection`].
+    /// `count_max` applies separately to string tombstones, expired incarnations, TTL overrides and
+    /// other tombstones.
     pub(crate) fn due(
         self,
         cleanup: Cleanup,
@@ -146,8 +149,8 @@ impl<'a> KeyGarbage<'a> {
     /// belongs to neither.
     fn began(self, garbage: &Garbage) -> Option<Timestamp> {
         match garbage {
-            // The oldest incarnation counts, because an unreachable node may have extended the
-            // deadline of any of the key's incarnations.
+            // The start of the key's oldest incarnation is returned, because an unreachable node
+            // may have extended the deadline of any of the key's incarnations.
             Garbage::Value => {
                 let version = self
                     .incarnations
@@ -178,9 +181,10 @@ impl<'a> KeyGarbage<'a> {
         }
     }
 
-    /// Like [`Self::collection_times`], for the garbage of one kind whose [creation
-    /// time](Self::began) satisfies `includes`. Tombstones and TTL overrides are tested as `None`.
-    /// `includes` must be monotonic in the time.
+    /// Returns a lower bound on the time at which the key first has garbage of the kind `cleanup`.
+    /// Only garbage whose [creation time](Self::began) satisfies `includes` counts. For tombstones
+    /// and TTL overrides, `includes` is called with `None`. The predicate must be monotonic in the
+    /// time.
     pub(crate) fn first_collection(
         self,
         cleanup: Cleanup,
@@ -258,7 +262,7 @@ impl<'a> KeyGarbage<'a> {
     }
 
     /// Examines the next cells of a large key for those that belong to `garbage`. Returns `None` if
-    /// [`Self::cells_of`] needs no long search.
+    /// no incremental search is needed, because [`Self::cells_of`] can find all such cells quickly.
     pub(super) fn next_cells_of(self, garbage: &Garbage) -> Option<Sweep> {
         let parts = self.parts.filter(|it| it.is_large())?;
         let incarnations = self.incarnations_in(garbage)?;
@@ -320,8 +324,7 @@ impl<'a> KeyGarbage<'a> {
     }
 
     /// Returns the counts and bytes of the key's garbage: tombstones, expired cells and unused TTL
-    /// overrides. Garbage that must stay for the sake of a live part is left out, because such
-    /// garbage cannot be freed yet.
+    /// overrides. Garbage that cannot be freed while the key has a live value is left out.
     pub(super) fn tombstone_summary(self) -> StoreSummary {
         let mut summary = StoreSummary::default();
         if let Some(strings) = self.incarnations.strings() {

@@ -3,12 +3,14 @@
 //! An *incarnation* is the parts of a key that share one deadline. A PUT begins one, and so does a
 //! patch or a Redis SET that creates the key. Concurrent creations leave a key with several.
 //!
-//! The whole value is the version's, unless one of the [`Strings`] *leads*, that is, has the latest
-//! save or touch. For the parts, the leading string then takes the version's place.
+//! The whole value comes from the key's version (its last PUT), unless one of the Redis [`Strings`]
+//! *leads*, that is, was set or touched last. The parts then treat the leading string as the key's
+//! version.
 //!
-//! A *TTL override* replaces the deadline of its incarnation, like a last-writer-wins register. It
-//! extends the version only if it has a copy of the value, and reads then use that copy. Replicas
-//! thus agree whether or not they had removed the version's own value when the override arrived.
+//! A *TTL override* replaces the deadline of its incarnation, and is a last-writer-wins register.
+//! An override extends the version's deadline only if the override has a copy of the version's
+//! value, and reads then use that copy. Replicas thus agree, whether or not the version's own value
+//! had already expired when the override arrived.
 //!
 //! Start with `Incarnations::value` and `Incarnations::deadline_of`. The modules `strings` and
 //! `ttl_overrides` hold the two kinds of cell.
@@ -35,7 +37,8 @@ use crate::core::write::{Content, Value, Version};
 #[derive(Debug, Clone)]
 struct OwnVersion {
     id: WriteId,
-    /// Zero in the tombstone of a DELETE, and [`Timestamp::MAX`] if the value never expires.
+    /// The deadline that the PUT wrote. It is [`Timestamp::MAX`] if the value never expires, and
+    /// zero for a DELETE.
     deadline: Timestamp,
     value: OptionalValue,
 }
@@ -56,7 +59,8 @@ impl OwnVersion {
 /// whether that value is still stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ValueLifetime {
-    /// Zero without a version and for a DELETE, and [`Timestamp::MAX`] if there is no deadline.
+    /// The time at which the value expires. It is [`Timestamp::MAX`] if the value never expires,
+    /// and zero if the key was deleted or has no whole value.
     pub(super) deadline: Timestamp,
     pub(super) has_value: bool,
 }
@@ -262,14 +266,15 @@ impl Incarnations {
         self.ttl_overrides.get(incarnation)
     }
 
-    /// Returns the TTL override that sets the version's deadline and value. An override that never
-    /// had a copy of the value does not count.
+    /// Returns the TTL override that replaces the deadline of the key's last PUT. An override
+    /// counts only if it was written with a copy of the PUT's value.
     fn version_ttl_override(&self) -> Option<&TtlOverride> {
         let ttl_override = self.ttl_override(self.version_incarnation()?);
         ttl_override.filter(|it| !matches!(it.copy, ValueCopy::Missing))
     }
 
-    /// Returns the incarnation of [`Incarnations::value`].
+    /// Returns the incarnation that gives the key its whole value: that of the winning Redis
+    /// string, or else that of the last PUT.
     pub(super) fn leading_incarnation(&self) -> Option<Incarnation> {
         self.leader()
             .map(|it| it.incarnation)
@@ -390,14 +395,14 @@ impl Incarnations {
         }
     }
 
-    /// Returns the memory of the key's Redis strings, plus that of the TTL overrides if the key has
-    /// several overrides. Values are left out.
+    /// Returns the memory of the key's Redis string cells and TTL overrides, not counting their
+    /// values. A single override is stored inline, and adds nothing.
     pub(super) fn structure_weight(&self) -> usize {
         self.ttl_overrides.weight() + self.strings.as_deref().map_or(0, Strings::weight)
     }
 
-    /// Returns the memory of the key's whole values (PUT, strings and copies), except the value
-    /// that the store's record of the key counts.
+    /// Returns the memory of the values in the key's last PUT, Redis strings and TTL overrides. The
+    /// value in the store's record of the key is left out, because the record already counts it.
     pub(super) fn value_weight(&self) -> usize {
         let weight = |value: &Value| weights::allocation(value.size());
         let own = self.version.as_ref().and_then(|it| it.value.get());
@@ -452,8 +457,9 @@ impl Incarnations {
         self.leader().is_some() || self.value().is_some_and(Value::is_raw)
     }
 
-    /// Returns the key's string and the string's TTL override, if these are all that the key has. A
-    /// version whose value the string has replaced is allowed too.
+    /// Returns the key's Redis string and that string's TTL override, if any. Returns `None` if the
+    /// key has another string or override, or has a version whose value the string has not
+    /// replaced.
     pub(super) fn lone_string(&self) -> Option<(&WinningString, Option<&TtlOverride>)> {
         let leader = self.leader()?;
         let ttl_override = self
@@ -471,8 +477,8 @@ impl Incarnations {
         self.ttl_overrides.len() + self.strings().map_or(0, Strings::len)
     }
 
-    /// Iterates over the cells whose names sort after `after`. It may skip cells that were written
-    /// at or before `since`.
+    /// Iterates over the TTL overrides and strings whose names sort after `after`. As an
+    /// optimization, cells that were written at or before `since` may be skipped.
     pub(super) fn written_since<'a>(
         &'a self,
         after: Option<NameRef<'a>>,

@@ -1,4 +1,4 @@
-//! A key as the Redis port sees it at one time.
+//! A read-only view of one key at one point in time, on which Redis commands operate.
 //!
 //! `answering` answers queries from a [`KeyView`], and `editing` turns an edit into a write.
 
@@ -36,7 +36,8 @@ pub struct KeyView<'a> {
     cells: Option<Cow<'a, KeyCells>>,
     now: Timestamp,
     pub(crate) until: Timestamp,
-    /// The answer to [`KeyQuery::Memory`]. The store sets it for that query.
+    /// The key's memory in bytes. The store fills in the figure when it answers a
+    /// [`KeyQuery::Memory`].
     pub(crate) memory: usize,
 }
 
@@ -72,7 +73,8 @@ impl<'a> KeyView<'a> {
         }
     }
 
-    /// Like [`KeyView::of_version`]. Returns `None` if the key is absent.
+    /// Returns the view of a key that has cells, or `None` if the key is absent at `now`. `index`
+    /// returns the byte ranges of the parts in the value of the key's last PUT.
     pub(crate) fn of_cells(
         cells: Cow<'a, KeyCells>,
         now: Timestamp,
@@ -108,7 +110,7 @@ impl<'a> KeyView<'a> {
         }
     }
 
-    /// Returns the value of a string.
+    /// Returns the key's value if the key is a string, and otherwise `None`.
     pub(super) fn string(&self) -> Option<&Value> {
         self.string.as_ref()
     }
@@ -153,7 +155,7 @@ impl<'a> KeyView<'a> {
         self.answer_up_to(query, WHOLE_BYTES_MAX)
     }
 
-    /// Like [`KeyView::answer`], for an answer that is cut after `bytes_max` bytes.
+    /// Like [`KeyView::answer`], but truncates the answer once it reaches `bytes_max` bytes.
     pub(crate) fn answer_up_to(&self, query: &KeyQuery, bytes_max: usize) -> Value {
         let mut writer = AnswerWriter::new();
         self.write_answer(
@@ -217,8 +219,8 @@ impl<'a> KeyView<'a> {
     }
 }
 
-/// True if the key's value is a string, or a box (the JSON object that wraps a string). Patches
-/// alone can also form a box.
+/// True if the key's value may be a Redis string, either bare or wrapped in a JSON object (a box).
+/// Such an object can also consist of patched fields alone, with no PUT.
 fn may_be_string(cells: &KeyCells, now: Timestamp) -> bool {
     if let Some(value) = cells.incarnations.value_at(now) {
         return value.is_string() || cells.incarnations.has_string_value();

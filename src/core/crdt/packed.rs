@@ -1,8 +1,8 @@
 //! The packed form in which the store keeps the cells of a small, idle key (ADR 37).
 //!
-//! The parts lie in one buffer, without the sums that follow from them. The incarnations and the
-//! clocks stay outside, because the incarnations share the version's value, and pruning changes the
-//! clocks.
+//! The parts are encoded into one buffer, without their sums, which unpacking recomputes. The
+//! incarnations stay outside the buffer, because they share the allocation of the version's value.
+//! The vector clocks stay outside too, because pruning changes them.
 //!
 //! Invariant: unpacking gives back exactly the state that was packed.
 

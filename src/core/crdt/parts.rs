@@ -1,15 +1,16 @@
 //! The fields, members, elements and increments of one key, and the sums over them.
 //!
 //! A request must not visit all cells of a large key. Each change therefore updates running sums,
-//! from which a counter's value, a collection's length and the key's hash follow. A cell *hides* a
-//! field or member of the key's version if it overwrites or removes it.
+//! from which a counter's value, a collection's length and the key's hash follow. A cell that
+//! overwrites or removes a field or member of the key's version is said to *hide* that field or
+//! member.
 //!
-//! Invariant: each cell counts in one place. A cell with a value counts in its *bucket*, the cells
-//! that expire together. A tombstone counts as garbage, unless it hides a part of the version. A
-//! method that takes the [`Incarnations`] must get the same state under which the cells were
-//! counted.
+//! Invariant: each cell is counted in one place. A cell with a value is counted in its *bucket*,
+//! the sums over the cells that expire together. A tombstone is counted as garbage, unless it hides
+//! a part of the version. A method that takes the [`Incarnations`] must get the same state under
+//! which the cells were counted.
 //!
-//! Start with `Parts::count`, and then `live`, the view that readers get.
+//! Start with `Parts::count`, and then `live`, the view that readers get. The other modules are:
 //!
 //! - `cell_list` holds the cells, `buckets` their sums, and `base` the parsed version.
 //! - `sum` adds per-writer increments (shares) to a field, and `tally` indexes the results.
@@ -50,8 +51,8 @@ use crate::core::write::cell::{
 use crate::core::write::incarnation::Incarnation;
 use crate::core::write::score::has_marker;
 
-/// The store keeps a key in packed (encoded) form only up to this many cells and `SMALL_BYTES_MAX`
-/// bytes, because each request unpacks the whole key.
+/// The store packs (encodes) a key only if the key has at most this many cells and at most
+/// `SMALL_BYTES_MAX` bytes. The limits are low, because each request unpacks the whole key.
 pub(crate) const SMALL_CELLS_MAX: usize = 16;
 pub(crate) const SMALL_BYTES_MAX: usize = 3 << 10;
 
@@ -88,12 +89,15 @@ impl Default for Tombstones {
 }
 
 /// The range in which the version's deadline can move without changing any cell's
-/// [`DeadlineSource`]. A deadline outside it forces a recount.
+/// [`DeadlineSource`]. If the deadline moves outside this range, all sums over the cells must be
+/// recomputed.
 #[derive(Debug, Clone, Copy)]
 struct SourceBounds {
-    /// An upper bound on the first timestamps of the cells whose source is `VersionByDate`.
+    /// The deadline must stay above this time. No cell whose source is `VersionByDate` was first
+    /// written later.
     above: Timestamp,
-    /// A lower bound on the first timestamps of the tagged cells whose source is `Incarnation`.
+    /// The deadline must stay at or below this time. No cell that has an incarnation tag and the
+    /// source `Incarnation` was first written earlier.
     upto: Timestamp,
 }
 
@@ -119,11 +123,12 @@ pub(super) struct Parts {
     hidden: Hidden,
     tombstones: Tombstones,
     bounds: SourceBounds,
-    /// The size of all cells in a message.
+    /// The encoded size of all cells in a message to a peer, in bytes.
     bytes: usize,
     /// The memory of all cells.
     cell_weight: usize,
-    /// The latest deadline of a cell that a node of protocol 8 has turned into a tombstone.
+    /// The latest deadline among the expired cells that have become tombstones. Only nodes that
+    /// speak version 8 of the peer protocol create such tombstones.
     expired_upto: Timestamp,
     /// The write IDs of the patches that were applied, even if their cells have been overwritten
     /// since.
@@ -285,11 +290,12 @@ impl Parts {
         let SourceBounds { above, upto } = self.bounds;
         let keeps_sources = lifetime.deadline == before.deadline
             || above < lifetime.deadline && lifetime.deadline <= upto;
-        // The cells that expired with a removed value are recognized by that value's deadline, so
-        // these cells need a recount if the deadline changes.
+        // Once the key's value is removed, the cells that expired with it are identified by having
+        // the same deadline. Their sums must therefore be recomputed if that deadline changes.
         let keeps_base = lifetime == before || lifetime.has_value && before.has_value;
-        // To avoid a recount, a large key keeps its parsed version (`Base`) after the value has
-        // expired. This is safe, because no cell is collected before the expired version is.
+        // A large key keeps the parsed form of its last PUT (`Base`) after the PUT has expired, to
+        // avoid recomputing all sums. This is safe, because no cell is garbage-collected before the
+        // expired PUT is.
         let outlasts_value =
             self.is_large() && lifetime.is_removed() && lifetime.deadline == before.deadline;
         if !(keeps_sources && keeps_base || outlasts_value) {
@@ -386,8 +392,9 @@ impl Parts {
         }
     }
 
-    /// Builds the tally before a share is stored, unless the key already has a live share at `now`.
-    /// Building the tally early is cheap, because without live shares no field has to be examined.
+    /// Builds the tally (the index of incremented fields) before the key's first live share is
+    /// stored. At that point, building the tally is cheap, because no field has to be examined.
+    /// Does nothing if the key already has a live share at `now`.
     fn prepare_tally(&mut self, now: Timestamp, incarnations: &Incarnations) {
         if !self.buckets.live_at(now).any(has_field_shares) {
             let old = self.swap_tally(None);
@@ -493,7 +500,8 @@ impl Parts {
         };
         for _ in 0..unpacker.take::<usize>() {
             let cell = unpacker.take_cell();
-            // A packed key is small, so building its tally is left to the first reader.
+            // The tally (the index of incremented fields) is not rebuilt here. A packed key is
+            // small, so the first reader can build the tally cheaply.
             parts.note_share(&cell);
             parts.store_in_buckets(cell, incarnations);
         }
@@ -508,7 +516,7 @@ impl Parts {
         parts
     }
 
-    /// Like [`Parts::weight`], for the packed form.
+    /// Returns the memory that the parts take in packed form.
     pub(super) fn packed_weight(&self) -> usize {
         self.writes.weight() + self.base.weight() + self.packed_cells_weight()
     }
@@ -586,8 +594,9 @@ impl Parts {
         buckets.retain(|it| it.key.value_type == ValueType::Object && it.sums.plain() > 0);
         buckets.sort_unstable_by_key(|it| it.sums.plain());
         let all = IncarnationFilter::of(buckets.iter().map(|it| it.key.incarnation));
-        // The largest bucket is skipped if each of its duplicated fields must also be in another
-        // bucket. The scan of that other bucket then finds the field.
+        // The largest bucket need not be scanned if any duplicate of its fields can only be in
+        // another bucket, and not in the key's version. The scan of that other bucket then finds
+        // the field.
         buckets
             .pop_if(|it| it.sums.copies == 0 || it.sums.copies == it.sums.plain() && !has_version);
         let mut labels = BTreeSet::new();
@@ -627,8 +636,9 @@ impl Parts {
             .collect()
     }
 
-    /// Returns the label of the field `name`, if that field has another copy, so that changing this
-    /// cell may change the counts of duplicated fields.
+    /// Returns the label of the cell `name` if the same field also has another copy, in the key's
+    /// version or in another cell. Only then can a change of this cell affect the counts of
+    /// duplicated fields.
     fn contested_label(&self, name: NameRef<'_>) -> Option<Vec<u8>> {
         let (
             OverlapState::Counted(_),
@@ -664,7 +674,7 @@ impl Parts {
         self.expired_upto
     }
 
-    /// Returns the size of all cells in a message.
+    /// Returns the encoded size of all cells in a message to a peer, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -26,7 +26,8 @@ use crate::core::write::plan::{PatchPlan, PlannedIncarnation, PlannedShare};
 use crate::core::write::{Value, Write, boxes};
 
 /// Below cluster level 3, a patch is refused if the key, including its tombstones, would exceed
-/// this size. A node of protocol 8 could not receive a larger key in a repair.
+/// this size. A node that speaks version 8 of the peer protocol could not receive a larger key in a
+/// repair.
 const UNTAGGED_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX;
 
 /// Checks one patch, touch or save (a Redis SET) against the key's state, and makes the write's
@@ -82,15 +83,17 @@ impl<'a> Planner<'a> {
         plan
     }
 
-    /// Like [`Planner::plan`], for a Redis SET that changes the string's bytes.
+    /// Plans a Redis SET that changes the string's bytes. Returns the plan, and the bytes to
+    /// reserve for the write.
     pub(crate) fn plan_string(&self, value: Value) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         let room = Save::over(self.cells, self.query.now).plan(value, &mut plan);
         self.with_room(plan, room)
     }
 
-    /// Like [`Planner::plan`], for a touch, which writes only the key's deadline. A touch that
-    /// names no deadline writes the current deadline again.
+    /// Plans a touch, which writes only the key's deadline. If the request gives no new deadline,
+    /// the current deadline is written again. Returns the plan, and the bytes to reserve for the
+    /// write.
     pub(crate) fn plan_touch(&self) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         if self.query.options.expire.is_none() {
@@ -99,8 +102,8 @@ impl<'a> Planner<'a> {
         self.with_room(plan, 0)
     }
 
-    /// Like [`Planner::plan`], for a Redis increment such as HINCRBY, which adds to this writer's
-    /// running total (its share).
+    /// Plans a Redis increment such as HINCRBY, which adds to this writer's running total (its
+    /// share). Returns the plan, and the bytes to reserve for the write.
     pub(crate) fn plan_addition(&self, addition: CheckedAddition) -> (PatchPlan, usize) {
         let mut plan = self.begin();
         if addition.label.is_some() {
@@ -121,9 +124,10 @@ impl<'a> Planner<'a> {
     }
 
     /// Makes a write that refills an emptied collection reuse the collection's unexpired
-    /// incarnation. The key then has no deadline unless the write sets one (ADR 59). Without this
-    /// reuse, a set that is often emptied, such as a cache tag's, would gain one TTL override each
-    /// time during an outage.
+    /// incarnation. The key then has no deadline unless the write sets one (ADR 59).
+    ///
+    /// A new incarnation would need a TTL override of its own. A set that is often emptied and
+    /// refilled would then pile up overrides while an outage delays garbage collection.
     fn rejoin_incarnation(&self, plan: &mut PatchPlan) {
         let ttl_overrides = self.incarnations.ttl_overrides();
         if plan.incarnation == PlannedIncarnation::New
@@ -171,8 +175,9 @@ impl<'a> Planner<'a> {
             && self.incarnations.value_at(now).is_some()
             && let Some((string, _)) = &self.cells.value_at(now)
         {
-            // HTTP shows a Redis string as a JSON object with one field. A SET may have changed
-            // that field's name since the client read the key, so the old name is accepted too.
+            // HTTP shows a Redis string as a JSON object with one field, whose name is `$` and
+            // eight hexadecimal digits. A SET may have changed that name since the client read the
+            // key, so the patch may use the old name too.
             let is_renamed =
                 self.incarnations.leader().is_some() && !self.incarnations.is_version_outvoted();
             return Ok(self.plan_string(patch_box(string, patch, is_renamed)?));
@@ -200,9 +205,9 @@ impl<'a> Planner<'a> {
         if let (None, [share]) = (self.query.patch, &*plan.shares) {
             return matches!(share, PlannedShare::Continue(..));
         }
-        // A write that does not enlarge a Redis string counts as fitting, although the write may
-        // add one TTL override. A full store must still accept the writes of a session, or an
-        // active user would be logged out.
+        // A write that does not enlarge a Redis string counts as fitting in place, although the
+        // write may add one TTL override. Such strings often hold web sessions. If a full store
+        // refused to renew a session, an active user would be logged out.
         if self
             .incarnations
             .leader()
@@ -278,7 +283,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the incarnations that have a live value at `now`, for which a touch must write TTL
-    /// overrides. The incarnation of a live version is paired with the version's value.
+    /// overrides. The incarnation of a live version is paired with the version's value, of which
+    /// its override keeps a copy.
     fn live_incarnations(&self, now: Timestamp) -> Vec<(Incarnation, Option<Value>)> {
         if let Some(leader) = self
             .incarnations
@@ -308,8 +314,9 @@ impl<'a> Planner<'a> {
     /// key has no live version but has cells of `incarnation`.
     fn basis_among_cells(&self, incarnation: Incarnation, now: Timestamp) -> Basis {
         let parts = self.cells.live_parts(now);
-        // A large key's few templates (metadata that cells share) are searched before its cells. A
-        // scan could pass a million cells before it finds one of this incarnation.
+        // In a large key, the incarnation tags are first looked up in the few templates (metadata
+        // that cells share). A scan of the cells could pass a million of them before it finds one
+        // of this incarnation.
         let large = parts.iter().filter(|it| it.parts.is_large());
         let mut tags = large.flat_map(|it| it.parts.cells().templates().latest_tags());
         let is_live = |basis: &Basis| {
@@ -363,7 +370,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the bytes to reserve for `patch`. The result is zero if the patch only removes
-    /// fields or members that the key has in its version or as a cell, even a tombstone.
+    /// fields or members, and each of them is in the key's last PUT or already has a cell, which
+    /// may be a tombstone.
     fn room_for(&self, patch: &Patch, parts: &Parts, plan: &PatchPlan) -> usize {
         let shares = plan.shares.iter().filter_map(|it| match it {
             PlannedShare::Continue(name, _) => Some(name),
@@ -398,8 +406,9 @@ impl<'a> Planner<'a> {
         } else {
             0
         };
-        // In the worst case, the patch adds its writer to both clocks of the key, and needs new
-        // buckets, and new templates for members and for their tombstones.
+        // In the worst case, the patch needs two of each structure: a clock entry for the key's
+        // dependencies and for its writes, and expiry buckets and templates (shared cell metadata)
+        // for added and removed members.
         let shared = 2 * (weights::CLOCK + weights::CLOCK_ENTRY + weights::BUCKET + weights::CELL);
         first + cells + bytes + shared
     }

@@ -15,10 +15,11 @@ pub struct PatchContext {
     /// Another replica may have erased the totals that began at or below this timestamp, so the
     /// writer does not add to those totals.
     pub totals_ended_upto: Timestamp,
-    /// While another replica is silent, a counter's total takes increments for only this many
-    /// milliseconds, and the writer then starts a new one. `None` sets no limit.
+    /// If set, the writer adds to one running total of a counter for only this many milliseconds,
+    /// and then starts a new total. The limit applies while another replica is unreachable, because
+    /// a PUT or DELETE there would erase an older total with all its increments.
     pub window_ms: Option<u64>,
-    /// All owners have the writes up to this timestamp.
+    /// The garbage-collection horizon. All owners of the key have the writes up to this timestamp.
     pub gc_horizon: Timestamp,
     /// True from cluster level 3 on, where cells name their incarnation and TTL overrides exist.
     pub has_incarnations: bool,
@@ -33,7 +34,8 @@ pub struct PatchContext {
 }
 
 impl PatchContext {
-    /// Returns the context of a writer at level 2 that has had no fault, and has no GC horizon yet.
+    /// Returns the initial context for `writer`: cluster level 2, no restriction on adding to
+    /// counter totals, and a GC horizon of zero.
     pub fn of(writer: Writer) -> Self {
         Self {
             writer,

@@ -89,9 +89,9 @@ impl KeyCells {
         })
     }
 
-    /// Returns the key at `now` as one merged version. `version` is the key's stored version, and
-    /// the result's ID is at least `id`. The callback `merge` gets the value's fingerprint, and
-    /// must return the same value as [`KeyCells::merge`], perhaps from a cache.
+    /// Returns the key's state at `now`, merged into one `Version`. `version` is the key's stored
+    /// PUT or DELETE, and the result's ID is at least `id`. The callback `merge` gets the value's
+    /// fingerprint as a cache key, and must return the same value as [`KeyCells::merge`].
     pub(crate) fn read(
         &self,
         key: &Key,
@@ -166,7 +166,8 @@ impl KeyCells {
         }
     }
 
-    /// Returns the latest deadline of a part that a reader at `now` does not see, or zero.
+    /// Returns the latest deadline among the parts that have expired at `now`, or zero if no part
+    /// has.
     fn expired_upto(&self, now: Timestamp) -> Timestamp {
         let lifetime = self.incarnations.lifetime();
         let of_version = (lifetime.live_until() <= now).then_some(lifetime.deadline);
@@ -191,9 +192,10 @@ impl KeyCells {
         ends
     }
 
-    /// Returns a later patch of the JSON object that wraps the key's Redis string, if there is one.
-    /// Such a patch is a SET from a partitioned node that is still below cluster level 4. The patch
-    /// overrides the string, because the last SET must win.
+    /// Returns the field cell, if any, that holds a newer value of the key's Redis string. A
+    /// partitioned node that is still below cluster level 4 writes a SET as such a field, in the
+    /// JSON object that wraps the string. The field overrides the string cell, because the last SET
+    /// must win.
     pub(super) fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
         let leader = self.incarnations.leader()?;
         let cells = self

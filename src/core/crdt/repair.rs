@@ -21,7 +21,8 @@ const SKIPPED_CELL_BYTES: usize = 8;
 /// A repair sends up to this many of a large key's latest TTL overrides ahead of the key's other
 /// cells. The paged cells include all overrides again.
 ///
-/// Until its override arrives, an incarnation needs an expiry bucket for each deadline among its
+/// Sending these overrides early saves the receiver memory. Until an incarnation's override
+/// arrives, the receiver needs a separate expiry bucket for each deadline among the incarnation's
 /// cells, and the latest incarnations may have many cells.
 const EARLY_TTL_OVERRIDES: usize = 64;
 
@@ -92,8 +93,8 @@ impl KeyCells {
         self.incarnations.cell_count() * Write::CELL_WEIGHT
     }
 
-    /// Returns the TTL overrides and strings that a peer needs ahead of the
-    /// [ranges](Self::range_for).
+    /// Returns the TTL overrides and strings that a repair sends to `peer` first, before the
+    /// [pages](Self::range_for) of the key's other cells.
     pub(crate) fn incarnations_for(&self, peer: CellQuery) -> Vec<CellChange> {
         let change = |cell: Arc<Cell>| {
             peer.wants(&cell.id)

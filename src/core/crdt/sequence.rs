@@ -1,9 +1,11 @@
-//! A vector that takes insertions anywhere, and whose searches skip most of its items (ADR 53).
+//! An indexed list with fast insertion at any position, whose searches can skip most items (ADR
+//! 53).
 //!
-//! A short sequence is a plain vector. A long one is a B-tree, whose copies share their unchanged
-//! nodes. Each node has the [`Summary`] of the items below it, by which a search skips the node or
-//! takes it as a whole. Nodes are never merged, and are removed once they are empty. `time_bounds`
-//! is a common part of summaries, and `visits` counts the work for tests.
+//! A short sequence is a plain vector. A long one is a copy-on-write B-tree, so clones share their
+//! unchanged nodes. Each node has the [`Summary`] of the items below it, which lets a search skip
+//! the node, or use its sums without visiting the items. Nodes are never merged, and are removed
+//! once they are empty. `time_bounds` is a common part of summaries, and `visits` counts the work
+//! for tests.
 
 pub(super) mod time_bounds;
 pub(super) mod visits;
@@ -138,8 +140,9 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
         })
     }
 
-    /// Runs `change` on the leaf that contains `index`, with the position within that leaf. The
-    /// summaries on the path grow by `added`, or are recomputed if that is `None`.
+    /// Calls `change` with the leaf that contains `index`, and with the position within that leaf.
+    /// Then adds `added` to each summary on the path to the leaf. If `added` is `None`, these
+    /// summaries are recomputed instead.
     fn edit<R>(
         &mut self,
         index: usize,
@@ -190,7 +193,8 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
         }
     }
 
-    /// Returns the summary of all items. A short sequence keeps none.
+    /// Returns the summary of all items. Returns `None` for a short sequence, which is a plain
+    /// vector and keeps no summary.
     pub(super) fn summary(&self) -> Option<&S> {
         match &self.0 {
             Root::Short(_) => None,
@@ -280,7 +284,7 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
 }
 
 impl<T: Clone, S: Summary<T, Context = ()>> Sequence<T, S> {
-    /// Changes an item that must exist.
+    /// Applies `change` to the item at `index`, which must exist.
     pub(super) fn update<R>(&mut self, index: usize, change: impl FnOnce(&mut T) -> R) -> R {
         self.edit(index, None, &(), |items, at| change(&mut items[at]))
     }
@@ -437,8 +441,9 @@ impl<T: Clone, S: Summary<T>> Node<T, S> {
         }
     }
 
-    /// Returns the items of the first wanted leaf within `rest`, and moves `rest` beyond those
-    /// items. This node's first item has the index `start`.
+    /// Finds the first leaf in the index range `rest` whose summary satisfies `wanted`. Returns
+    /// that leaf's items within the range, and advances `rest` beyond them. `start` is the index of
+    /// this node's first item.
     fn next_items(
         &self,
         mut start: usize,

@@ -5,9 +5,9 @@
 //! deadline, the incarnation tag, and the kinds of its name and content. The text of a share (one
 //! writer's total for a field) holds the timestamp of its first write and its amount.
 //!
-//! Every touch gives later cells another deadline, which would need another template. A cell
-//! therefore keeps the lower 32 bits of its deadline's milliseconds in its text, if the text has
-//! room. One template then serves for 49 days.
+//! After each change of a key's TTL, new cells get a different deadline, which would need a new
+//! template. A cell therefore keeps the lower 32 bits of its deadline's milliseconds in its text,
+//! if the text has room. One template then serves all deadlines within a period of 49 days.
 //!
 //! `part_text` stores the text, and `templates` counts the users of each template.
 
@@ -84,8 +84,8 @@ fn share_bytes(share: &Share) -> [u8; 24] {
     bytes
 }
 
-/// Returns a field's content for `json`, without validation, because the store has held that value
-/// before.
+/// Wraps `json` as the content of a field. The JSON is not validated, because it comes from a cell
+/// that the store already held.
 pub(super) fn field_of(json: &[u8]) -> CellContent {
     CellContent::Field(Value::trusted_within(&Bytes::new(), json))
 }
@@ -126,8 +126,9 @@ impl StoredCell {
     /// cells can share the template.
     pub(super) fn to_template(&self) -> Arc<Cell> {
         let own = &self.shared;
-        // If the timestamps differ, `shared` is already a template. This is so for a cell that was
-        // unpacked or is being recounted.
+        // A template has a placeholder timestamp, so if the timestamps differ, `shared` is already
+        // a template. This happens for a cell that was unpacked, or that is reinserted to recompute
+        // the key's sums.
         if own.id.timestamp != self.timestamp {
             return own.clone();
         }
@@ -225,7 +226,8 @@ impl StoredCell {
         }
     }
 
-    /// Returns the value of a field. The result is empty for any other cell, and for a tombstone.
+    /// Returns the value of a field or an element. The result is empty for a tombstone, and for a
+    /// cell that has no value of its own, such as a set member.
     pub(super) fn json(&self) -> &[u8] {
         if self.takes_template() && !self.is_share() {
             self.text.json()
@@ -235,7 +237,8 @@ impl StoredCell {
     }
 
     /// Returns the cell's entry for the rank index, if it is a sorted-set member or a list or
-    /// stream element. For a long element, the text has only the label.
+    /// stream element. The entry is the score, and a text with the label and the value. A long
+    /// element's value is left out of the text.
     pub(super) fn score(&self) -> Option<(Score, Cow<'_, PartText>)> {
         let score = match self.name() {
             NameRef::Field(label, FieldCopy::Common) => Score::of_field(label, self.json())?,
@@ -281,8 +284,8 @@ impl StoredCell {
         self.shared.tag.as_ref()
     }
 
-    /// Returns the incarnation in the cell's tag. Cells without a tag form one incarnation for each
-    /// deadline.
+    /// Returns the incarnation in the cell's tag. A cell without a tag belongs to the same
+    /// incarnation as all other untagged cells with its deadline.
     pub(super) fn incarnation(&self) -> Incarnation {
         (self.tag()).map_or_else(
             || Incarnation::ending_at(self.deadline()),
@@ -301,10 +304,11 @@ impl StoredCell {
         self.shared.amount()
     }
 
-    /// Returns the kind of cleanup that a tombstone needs, and `None` for any other cell. The
-    /// tombstone of a list or stream element counts as an expiry, so it is not retained for
-    /// unreachable nodes. A queue's many tombstones would otherwise displace the tombstones of all
-    /// other deletes.
+    /// Returns the kind of cleanup that a tombstone needs, and `None` for any other cell.
+    ///
+    /// The store retains a limited number of delete tombstones for unreachable nodes. A busy queue
+    /// would crowd out all others, so the tombstone of a list or stream element counts as an
+    /// expiry, which is not retained.
     pub(super) fn cleanup(&self) -> Option<Cleanup> {
         match self.shared.content {
             CellContent::Expired => Some(Cleanup::CollectExpired),

@@ -1,10 +1,12 @@
 //! An owner's answer to a [`KeyQuery`](super::KeyQuery).
 //!
-//! Answers travel as a raw string in the place of their key's value. Responses, snapshots and
-//! budgets thus treat them like any value, and a million parts take one allocation.
+//! The answers about a key are encoded into one raw string, which is sent in place of the key's
+//! value. Responses, snapshots and memory budgets thus treat the answers like any other value, and
+//! a million parts take one allocation.
 //!
-//! That string has one answer for each query. An answer is the length of its parts (four bytes,
-//! little-endian), the parts, and the [`AnswerHead`]. Parts and head are in postcard format.
+//! That string has one answer for each query. An answer consists of the total length of its parts
+//! (four bytes, little-endian), the parts, and the [`AnswerHead`]. Parts and head are in postcard
+//! format.
 
 use std::ops::Range;
 
@@ -27,7 +29,8 @@ pub struct AnswerHead {
     pub deadline_ms: Option<u64>,
     /// The time left until the key's deadline.
     pub ttl_ms: Option<u64>,
-    /// The numeric result of a query for a rank, a count or the key's memory, if there is one.
+    /// The result of a query that asks for a rank, a count or the key's memory. `None` for other
+    /// queries, and for the rank of a missing member.
     pub number: Option<usize>,
     /// Tells whether parts were left out.
     pub extent: Extent,
@@ -55,7 +58,8 @@ pub struct AnswerPart<'a> {
 }
 
 impl AnswerPart<'_> {
-    /// The bytes that a part counts towards a limit, in addition to the part's label and content.
+    /// The encoding overhead of one part, in bytes. Size limits count it in addition to the part's
+    /// label and content.
     pub const FRAMING_BYTES: usize = 4;
 }
 
@@ -141,7 +145,8 @@ impl AnswerWriter {
 
     pub(crate) fn finish(mut self) -> Value {
         // Spare capacity is trimmed, because a large `Value` takes over a buffer without copying
-        // only if the buffer is nearly full. One byte stays free for the value's trailer.
+        // only if the buffer is nearly full. One byte stays free for the flags that `Value` appends
+        // to a raw string.
         self.bytes.shrink_to((self.bytes.len() + 1).max(1 << 20));
         Value::of_buffer(self.bytes)
     }

@@ -1,4 +1,5 @@
-//! A batch write: which writes travel together, and which may run at the same time (protocol §21).
+//! Schedules a batch write: which writes go to an owner together, and which may run concurrently
+//! (protocol §21).
 //!
 //! A *run* is the writes that one owner executes for one request. Within a run, a *wave* is the
 //! writes that need not wait for each other. A batch is never atomic.
@@ -16,8 +17,8 @@ pub const BATCH_MAX: usize = 1_000;
 /// request to the owner of its key.
 pub const ORDERED_BATCH_MAX: usize = 100;
 
-/// The most cells that a batch sends to the store at once. The limit bounds memory: in the store, a
-/// cell takes five times as much as in the parsed request.
+/// The most cells that a batch sends to the store at once. The limit bounds memory use, because a
+/// cell takes five times as much memory in the store as in the parsed request.
 pub const GROUP_CELLS_MAX: usize = 2_000;
 
 /// Returns the writes that may start now, grouped by shard, as indexes into `writes`. `pending`

@@ -1,8 +1,9 @@
 //! The writes by which RENAME or an import replaces a key with a large collection (ADR 47).
 //!
-//! A PUT writes the first parts of the collection, and patches add the rest. The owner makes each
-//! patch only while that PUT is the key's version. Another client's later PUT thus ends the copy,
-//! but merges with the patches that were made before that later PUT reached the owner.
+//! A PUT writes the first parts of the collection, and patches add the rest. The owner accepts each
+//! patch only while that PUT is still the key's latest. A later PUT by another client therefore
+//! aborts the copy. Patches that the owner accepted before it received the later PUT are merged
+//! with that PUT.
 
 use std::sync::Arc;
 
@@ -22,16 +23,17 @@ pub enum CopyStep {
         /// The bytes that the whole source collection takes in the store.
         total_bytes: u64,
     },
-    /// A patch that adds to the PUT of `Begin`. The patch's outcome is `Absent` if a later version
-    /// has replaced the copy, and a conflict if the owner lacks the PUT.
+    /// A patch that adds more parts to the value that `Begin` wrote. The outcome is `Absent` if a
+    /// later PUT or DELETE has replaced that value, and `Conflict` if the owner has not received
+    /// the PUT of `Begin`.
     Continue {
         /// The timestamp of the PUT that began the copy.
         version: Timestamp,
-        /// Adds further parts.
+        /// The patch that adds the next parts of the collection.
         patch: Arc<Patch>,
     },
     /// A forced DELETE that clears the key for a copy. The DELETE is refused unless the new
-    /// collection will fit into the store. This step needs peer protocol 12.
+    /// collection will fit into the store. This step needs version 12 of the peer protocol.
     Clear {
         /// The bytes that the new collection will take in the store.
         total_bytes: u64,

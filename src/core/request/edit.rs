@@ -28,7 +28,8 @@ pub enum Edit {
     SetScores(Vec<(Arc<str>, Score)>, ScoreOptions),
     /// Removes parts, and counts those that existed.
     Remove(RedisType, Vec<Arc<str>>),
-    /// Removes and counts the first [`PARTS_PER_STEP`] members of a range.
+    /// Removes the members in a range of a sorted set, but at most [`PARTS_PER_STEP`] of them.
+    /// Counts the removed members.
     RemoveRange(MemberRange),
     /// Increments a number, by adding to this writer's running total (its share). This variant and
     /// all later ones need cluster level 5.
@@ -41,14 +42,15 @@ pub enum Edit {
     Push(Push),
     /// Sets elements by their labels, and counts the new ones.
     SetElements(ElementKind, Vec<(Arc<str>, Value)>),
-    /// Removes and counts the first [`PARTS_PER_STEP`] elements in a range of a list or a stream.
+    /// Removes the elements in a range of a list or a stream, but at most [`PARTS_PER_STEP`] of
+    /// them. Counts the removed elements.
     RemoveElements(ElementKind, MemberRange),
 }
 
 /// New elements for a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Push {
-    /// The end at which they are added, one after the other.
+    /// The end of the list at which the elements are added, one after the other.
     pub end: ListEnd,
     /// The values of the new elements, in their stored form.
     pub values: Vec<Value>,
@@ -68,16 +70,18 @@ pub struct Addition {
     pub label: Option<Arc<str>>,
     /// The number to add.
     pub amount: Decimal,
-    /// True if the value must be an integer of 64 bits, before and afterwards.
+    /// True if the value must be a 64-bit integer, both before and after the increment.
     pub is_integer: bool,
 }
 
 /// The options of ZADD.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ScoreOptions {
-    /// XX is `Some(true)`, and NX `Some(false)`.
+    /// `Some(true)` only updates existing members (the option XX), and `Some(false)` only adds new
+    /// members (NX).
     pub must_exist: Option<bool>,
-    /// GT is `Some(true)`, and LT `Some(false)`.
+    /// `Some(true)` lets an existing score only rise (the option GT), and `Some(false)` lets it
+    /// only fall (LT).
     pub must_rise: Option<bool>,
     /// True if the reply to the client counts changed scores as well as new members (the option
     /// CH).
@@ -85,7 +89,8 @@ pub struct ScoreOptions {
 }
 
 impl ScoreOptions {
-    /// True if a member with the score `old` may get the score `new`.
+    /// True if the options allow setting a member's score to `new`. `old` is the current score, or
+    /// `None` for a new member.
     pub fn allow(self, old: Option<Score>, new: Score) -> bool {
         let moves = |(old, must_rise)| new != old && (new > old) == must_rise;
         self.must_exist.is_none_or(|it| it == old.is_some())

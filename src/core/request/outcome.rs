@@ -29,11 +29,13 @@ pub enum KeyOutcome {
     /// An edit of a Redis collection was written. The number is the count for the Redis reply, such
     /// as the number of new fields.
     Edited(u32),
-    /// An [addition](super::Addition) was written, and has led to this number.
+    /// A Redis [increment](super::Addition) was written. The number is the value after the
+    /// increment.
     Added(Decimal),
     /// The key has changed since the client read it. Nothing was written.
     Conflict,
-    /// The patch does not fit the key's type, range or size limit. Nothing was written.
+    /// The patch is for another type of value, or would overflow a counter or exceed the key's size
+    /// limit. Nothing was written.
     Rejected(PatchError),
 }
 

@@ -20,11 +20,11 @@ pub enum RedisType {
     Hash,
     /// A JSON array.
     Set,
-    /// An object that has scores, and no other field.
+    /// A JSON object in which every field holds the score of one member.
     SortedSet,
     /// A list. Lists and streams need cluster level 5.
     List,
-    /// A stream, which exists even without an entry.
+    /// A stream. Unlike the other collections, a stream exists even when it is empty.
     Stream,
 }
 
@@ -87,7 +87,7 @@ pub enum KeyQuery {
         /// True if the owner's answer must include the values, and not only the labels.
         has_contents: bool,
     },
-    /// Random members of a set.
+    /// Asks for random members of a set.
     Sample {
         /// The seed for the random choice.
         seed: u64,
@@ -102,7 +102,7 @@ pub enum KeyQuery {
     /// Asks for the number of members in a range, which the owner returns in its answer's `number`
     /// field.
     Count(MemberRange),
-    /// The members or elements in a range.
+    /// Asks for the members or elements in a range.
     Range {
         /// The range to read. Its ranks count from the lowest score, even if `is_reversed` is set.
         range: MemberRange,
@@ -176,7 +176,8 @@ pub enum MemberRange {
     Ranks(i64, i64),
     /// The members between two scores.
     Scores(RangeBound<Score>, RangeBound<Score>),
-    /// The members between two labels, given that all have the same score.
+    /// The members between two labels, in lexicographic order. All members must have the same
+    /// score.
     Labels(RangeBound<Arc<str>>, RangeBound<Arc<str>>),
 }
 
@@ -193,7 +194,8 @@ impl MemberRange {
     }
 
     /// Returns the range that selects the remaining members, after the first `count` members of
-    /// this range were removed. Returns `None` if the removal has used up a range of ranks.
+    /// this range were removed. Returns `None` if this is a range of ranks, and all its members
+    /// were removed.
     pub fn after_removal(self, count: u32) -> Option<Self> {
         let Self::Ranks(first, last) = self else {
             return Some(self);

@@ -61,8 +61,8 @@ pub enum ClientRefusal {
     /// The values of the requested keys exceed this number of bytes.
     #[error("the values exceed {0} bytes")]
     ValuesTooLarge(usize),
-    /// The patch needs a higher cluster level (the set of write kinds in use). The listed members
-    /// prevent raising the level, because they are disconnected or run too old a version.
+    /// The patch needs a higher cluster level (the set of write kinds in use). The level cannot be
+    /// raised, because the listed members are disconnected or run an outdated release.
     #[error("some members must be up and upgraded")]
     LevelBlocked(Vec<Address>),
 }

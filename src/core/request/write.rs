@@ -17,8 +17,8 @@ pub struct ClientWrite {
     pub key: Key,
     /// The change to make to the key.
     pub change: Change,
-    /// The time to live in milliseconds, of a PUT's value or of a key that a patch creates. `None`
-    /// means no expiry.
+    /// The time to live in milliseconds. It applies to the value of a PUT, or to a key that a patch
+    /// creates. `None` means no expiry.
     pub ttl_ms: Option<u64>,
     /// Makes the write conditional: the key must still have this
     /// [read token](crate::core::metadata::read_token). `None` writes unconditionally.
@@ -36,9 +36,9 @@ pub struct WriteOptions {
     pub if_exists: bool,
     /// Makes a DELETE write its tombstone even if the key is absent.
     pub force: bool,
-    /// For an increment, the timestamp of the latest dependency that `Prefer: available` has
-    /// skipped, or zero. The skipped write may have reset the counter, so the increment must not
-    /// add to a running total that began before the skipped write.
+    /// The timestamp of the latest missing dependency that an increment has skipped, as the header
+    /// `Prefer: available` allows. Zero if none was skipped. A skipped write may have reset the
+    /// counter, so the increment must not add to a running total that began before that write.
     pub waived_upto: Timestamp,
 }
 
@@ -74,8 +74,9 @@ pub enum Change {
     Patch(Arc<Patch>),
     /// Moves the deadline of an existing key, and leaves the key's value unchanged.
     Touch,
-    /// Stores a Redis string, as SET does. The key's owner chooses the actual write. Without
-    /// [`WriteOptions::expire`], the key keeps its deadline. This change needs cluster level 4.
+    /// Stores a Redis string, as SET does. The key's owner chooses the actual write. If
+    /// [`WriteOptions::expire`] is `None`, the key keeps its deadline. This change needs cluster
+    /// level 4.
     Save(Value),
     /// Changes a Redis collection. The key's owner chooses the actual write. This change needs
     /// cluster level 4.
@@ -119,8 +120,8 @@ impl ClientWrite {
         write
     }
 
-    /// Returns an unconditional write of a Redis string, as by SET. Without `expire`, the key keeps
-    /// its deadline.
+    /// Returns an unconditional write of a Redis string, as by SET. If `expire` is `None`, the key
+    /// keeps its deadline.
     pub fn save(key: Key, value: Value, expire: Option<Expire>) -> Self {
         let mut write = Self::new(key, Change::Save(value));
         write.options.expire = expire;
@@ -165,7 +166,7 @@ impl ClientWrite {
         self.if_unchanged.is_some() || !matches!(self.change, Change::Put(_))
     }
 
-    /// True for a DELETE that is written whatever the state of its key.
+    /// True for an unconditional DELETE that writes its tombstone even if the key is absent.
     pub fn is_forced_delete(&self) -> bool {
         self.options.force && self.if_unchanged.is_none() && self.change == Change::Delete
     }
@@ -181,8 +182,9 @@ impl ClientWrite {
             }
     }
 
-    /// True if the write may skip missing dependencies under `Prefer: available`. A conditional
-    /// write may not, because its condition could be checked against an outdated version.
+    /// True if the write may run although the replica lacks some of its dependencies, when the
+    /// client has sent `Prefer: available`. A conditional write may not, because its condition
+    /// could be checked against an outdated version.
     pub fn may_waive(&self) -> bool {
         self.if_unchanged.is_none()
     }

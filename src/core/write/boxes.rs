@@ -1,5 +1,5 @@
-//! The JSON forms of Redis strings (ADR 42). HTTP shows them at every level, and level 3 stores
-//! them.
+//! The JSON forms of Redis strings (ADR 42). HTTP always shows strings in these forms, and at
+//! cluster level 3 the strings are also stored in them.
 //!
 //! | string | JSON |
 //! |---|---|
@@ -7,9 +7,9 @@
 //! | Text that was set without a deadline | `"hi"` |
 //! | Any other | A *box*: `{"$74598299":"hi"}` or `{"$74598299":{"base64":"gGE="}}` |
 //!
-//! Only the first field of a box counts. Where an HTTP client has put other JSON in place of a
-//! string, the text of that JSON is the string. Later releases must read these forms
-//! (`tests/fixtures/redis-1/`).
+//! Only the first field of a box holds the string, and other fields are ignored. If an HTTP client
+//! has stored other JSON in place of a string, Redis clients get the text of that JSON. Later
+//! releases must be able to read these forms (`tests/fixtures/redis-1/`).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -65,8 +65,9 @@ pub(crate) fn box_field(value: &Value) -> Option<&str> {
 }
 
 /// Returns `object` with the fields of `patch` set or removed, or `None` if `object` is not a JSON
-/// object. If `is_renamed` is true and `object` wraps a Redis string, any name in `patch` that
-/// passes [`is_box_name`] refers to the wrapper's first field.
+/// object. If `object` wraps a Redis string, the name of its first field may have changed since the
+/// client read it. When `is_renamed` is true, any name in `patch` that passes [`is_box_name`]
+/// therefore refers to that first field.
 pub(crate) fn with_fields(
     object: &Value,
     patch: &[(Arc<str>, Option<Value>)],

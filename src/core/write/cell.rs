@@ -1,9 +1,10 @@
-//! Cells: the small named versions from which counters, objects and sets merge (protocol §22).
+//! Cells: the named, separately versioned parts of counters, objects and sets (protocol §22).
 //!
 //! Of two cells with one name, the one with the larger write ID wins. Shares (one writer's total
-//! for a field) are first ordered by their first write, and then a tombstone wins. A key's version
-//! erases the cells that are older than it. Cells are never folded into the version, because a
-//! replica that returns could then not tell which of its increments the others have counted.
+//! for a field) are the exception: the later first write wins, then a tombstone, and only then the
+//! larger write ID. A key's version (its last PUT or DELETE) erases all older cells. Cells are
+//! never compacted into the version, because a replica that returns from an outage could then not
+//! tell which of its increments the other replicas have counted.
 
 use std::sync::Arc;
 
@@ -23,8 +24,8 @@ use crate::core::write::value::Value;
 /// The content of a cell: a value of one of the CRDT types, or a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellContent {
-    /// A counter's per-writer total, or a single increment. No history of 64-bit increments can
-    /// overflow it.
+    /// A counter's per-writer total, or a single increment. The 128 bits cannot overflow in
+    /// practice, because each increment has only 64 bits.
     Amount(i128),
     /// The value of a field, an element or a string.
     Field(Value),
@@ -33,8 +34,9 @@ pub enum CellContent {
     /// The tombstone of a removed field, member or string, or of a counter's total that was folded
     /// into another total.
     Removed,
-    /// A TTL override whose deadline has passed, and whose copy of the value is dropped. Nodes of
-    /// protocol 8 also leave this tombstone in place of any other expired cell.
+    /// A TTL override whose deadline has passed, and whose copy of the key's value was dropped.
+    /// Nodes that speak version 8 of the peer protocol also replace any other expired cell with
+    /// this tombstone.
     Expired,
     /// A new deadline for an incarnation. If a PUT began the incarnation, the cell has a copy of
     /// the PUT's value, because another replica may have expired that value before this cell
@@ -69,7 +71,8 @@ pub struct Cell {
     /// The value or tombstone.
     pub content: CellContent,
     /// The incarnation to which the cell belongs. `None` in a TTL override, a string or a
-    /// tombstone, and below level 3. Serde skips the tag here, because [`CellChange`] encodes it.
+    /// tombstone, and in any cell that was written below cluster level 3. Serde skips the tag here,
+    /// because [`CellChange`] encodes it.
     #[serde(skip)]
     pub tag: Option<IncarnationTag>,
 }
@@ -165,8 +168,10 @@ pub enum CellChange {
 }
 
 impl CellChange {
-    /// Returns the change that stores `cell` at a replica. `has_had` tells whether the replica has
-    /// applied a given write.
+    /// Returns the change that brings a replica up to date with `cell`. `has_had` tells whether the
+    /// replica has applied a given write. The change is `Keep` if the replica has applied the
+    /// cell's latest write, `Continue` if it has applied only earlier writes of the cell, and
+    /// otherwise `Set`.
     pub fn storing(cell: Arc<Cell>, has_had: impl Fn(&WriteId) -> bool) -> Self {
         if has_had(&cell.id) {
             Self::Keep(cell.name.clone(), cell.first_id())
@@ -211,8 +216,8 @@ impl CellChange {
     }
 }
 
-/// The encoding of a [`CellChange`] in messages and in the log. Protocol 8 and format 3 have only
-/// the first three variants.
+/// The encoding of a [`CellChange`] in messages and in the log. Version 8 of the peer protocol and
+/// version 3 of the storage format have only the first three variants.
 #[derive(Serialize, Deserialize)]
 enum ChangeShape<C, N, T> {
     Set(C),

@@ -16,8 +16,8 @@ pub(crate) const FIXED_BYTES: usize = 80;
 const INCARNATION_BYTES: usize = 20;
 /// The most bytes that a write ID takes in a message.
 pub(crate) const WRITE_ID_BYTES: usize = 48;
-/// The most bytes that a share (one writer's total for a field) takes in a message, beyond those of
-/// a field without a value.
+/// The most extra bytes that a share (one writer's total for a field) takes in a message, compared
+/// with a field that has no value.
 pub(crate) const SHARE_BYTES: usize = WRITE_ID_BYTES + 48;
 
 /// The type of a value. If a key without a version has cells of several types, the type that is
@@ -37,7 +37,7 @@ pub enum ValueType {
 }
 
 /// Identifies a cell within its key. The variants after `TtlOverride` need cluster level 4, and the
-/// last two level 5.
+/// last two variants need level 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellName {
     /// A top-level field of an object.
@@ -61,8 +61,8 @@ pub enum CellName {
     FieldOf(Arc<str>, Incarnation),
     /// The initial value of a counter in one incarnation.
     InitialOf(Incarnation),
-    /// One writer's running total for a field. Without a label, the total adds to the number that
-    /// is the key's value.
+    /// One writer's running total for a field. If the label is `None`, the key itself is a number,
+    /// and the total adds to that number.
     Share(Option<Arc<str>>, ShareName),
     /// An element of a list or a stream.
     Element(ElementKind, Arc<str>),
@@ -88,7 +88,8 @@ impl CellName {
         }
     }
 
-    /// Returns this name of a field, member, element or share, with its label replaced by `label`.
+    /// Returns a copy of this name with its label replaced by `label`. The name must be that of a
+    /// field, a member, an element or a share.
     pub(crate) fn with_label(&self, label: Arc<str>) -> Self {
         match self {
             Self::Field(_) => Self::Field(label),
@@ -99,8 +100,8 @@ impl CellName {
         }
     }
 
-    /// Returns the write that began the incarnation of a string or a rewrite; `None` for any other
-    /// cell.
+    /// Returns the write that began the incarnation of a `String` or `Rewrite` cell. Returns `None`
+    /// for any other cell.
     pub fn string_origin(&self) -> Option<WriteId> {
         match self {
             Self::String(origin) | Self::Rewrite(origin) => Some(*origin),

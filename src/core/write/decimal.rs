@@ -1,7 +1,7 @@
 //! Fixed-point numbers for the increments of Redis fields, scores and fractions (ADR 58).
 //!
-//! A sum of doubles depends on the order of its terms, so replicas could disagree. These numbers
-//! have 17 decimals, as Redis prints them, and add exactly.
+//! A floating-point sum depends on the order of its terms, so replicas could disagree. These
+//! fixed-point numbers add exactly, and have 17 decimal places, as many as Redis prints.
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ const ONE: i128 = 100_000_000_000_000_000;
 /// The exclusive limit on a number's magnitude: 10^19, in units of 10^-17. The limit admits all
 /// 64-bit integers, and leaves room in an `i128` for the concurrent increments of 80 writers.
 const UNITS_END: u128 = 10_u128.pow(36);
-/// The least score, in units of 10^-17, that may be rounded. A smaller score would keep fewer than
-/// nine digits.
+/// The smallest magnitude, in units of 10^-17, at which a score may be rounded to a [`Decimal`]. A
+/// smaller score would keep at most nine significant digits.
 const ROUNDED_SCORE_MIN: u128 = 10_u128.pow(9);
 /// The length of the longest text that Redis parses as a number.
 pub(crate) const NUMBER_BYTES_MAX: usize = 5_119;
@@ -31,7 +31,8 @@ impl Decimal {
         Some(round(text)?.0)
     }
 
-    /// Like [`Decimal::parse`], but returns `None` for a score that the rounding would distort.
+    /// Like [`Decimal::parse`], but returns `None` for a score so close to zero that rounding it to
+    /// 17 decimal places would lose significant digits.
     pub fn parse_score(text: &[u8]) -> Option<Self> {
         let (score, is_exact) = round(text)?;
         (is_exact || score.0.unsigned_abs() >= ROUNDED_SCORE_MIN).then_some(score)
@@ -114,7 +115,7 @@ fn round(text: &[u8]) -> Option<(Decimal, bool)> {
         .parse::<i16>()
         .ok()
         .filter(|it| (-400..400).contains(it))?;
-    // The number of digits that remain before the place at which the number is rounded.
+    // `places` counts the digits that are still to be kept. The digits after those are rounded off.
     let mut places = i32::try_from(whole.len() + DECIMALS).ok()? + i32::from(exponent);
     let mut units: i128 = 0;
     let mut is_exact = true;

@@ -1,7 +1,8 @@
 //! The labels of *elements*, the parts of lists and streams (ADR 60).
 //!
-//! A label is a row of numbers, in characters that sort like the numbers. The last is a *nonce*,
-//! which keeps apart the elements that two sites write at one position.
+//! A label is a sequence of fixed-width numbers, encoded so that labels sort like their numbers.
+//! The last number is a random *nonce*, which distinguishes the elements that two sites write at
+//! the same position.
 //!
 //! | element | label |
 //! |---|---|
@@ -9,7 +10,7 @@
 //! | An entry of a stream | The two halves of its ID, and the nonce |
 //! | A *mark*, which keeps an ID once its entry is gone | `~`, and the two halves |
 //!
-//! Later releases must read these forms.
+//! Labels are stored, so later releases must be able to read these forms.
 
 use std::fmt;
 use std::sync::Arc;
@@ -37,8 +38,9 @@ const MIDDLE: u64 = END / 2;
 /// The number of list positions for each millisecond. A push takes its position from the current
 /// time, so more pushes than this in one millisecond use the positions of later times.
 const POSITIONS_PER_MS: u64 = 1 << 10;
-/// The gap that an inserted element leaves to its neighbour, if the element has a neighbour on only
-/// one side. A long series of insertions then lengthens the labels by only one number.
+/// The distance from an inserted element's number to its neighbour's number, when the new number is
+/// bounded on only one side. A fixed step, unlike halving the free range, leaves room for a long
+/// series of insertions before the labels need a further number.
 const FRACTION_STEP: u64 = 1 << 28;
 
 /// The type of a key that consists of elements.
@@ -70,8 +72,9 @@ fn numbers(label: &str, width: usize) -> impl Iterator<Item = u64> {
     label.as_bytes().chunks_exact(width).map(number)
 }
 
-/// Appends the nonce to `label`. The nonce is made odd, so that it is never zero. Another label
-/// then always fits between this label and any of this label's prefixes.
+/// Appends the random `nonce` to `label`. The nonce is made odd, so that the label never ends in
+/// the number zero. No other label could sort between such a label and the same label without the
+/// zero.
 fn with_nonce(mut label: String, nonce: u64) -> Arc<str> {
     push_number(&mut label, nonce | 1, WIDTH);
     label.into()
@@ -143,12 +146,12 @@ pub(crate) fn label_between(lower: Option<&str>, upper: Option<&str>, nonce: u64
 pub struct StreamId {
     /// The first half of the ID, usually the entry's Unix time in milliseconds.
     pub ms: u64,
-    /// Counts the entries of one millisecond.
+    /// The second half of the ID, which numbers the entries within one millisecond.
     pub sequence: u64,
 }
 
 impl StreamId {
-    /// No entry has this ID.
+    /// The ID `0-0`, which no entry can have.
     pub const ZERO: Self = Self { ms: 0, sequence: 0 };
     /// The greatest ID.
     pub const MAX: Self = Self {
@@ -204,14 +207,14 @@ impl StreamId {
         [MARK, &self.digits()].concat().into()
     }
 
-    /// Returns a text that precedes the entries with this ID, and follows all entries with smaller
-    /// IDs.
+    /// Returns a lower bound for labels. It sorts before the entries with this ID, and after all
+    /// entries with smaller IDs.
     pub(crate) fn start(self) -> Arc<str> {
         self.digits().into()
     }
 
-    /// Returns a text that follows the entries with this ID, and precedes all entries with greater
-    /// IDs.
+    /// Returns an upper bound for labels. It sorts after the entries with this ID, and before all
+    /// entries with greater IDs.
     pub(crate) fn end(self) -> Arc<str> {
         (self.digits() + MARK).into()
     }

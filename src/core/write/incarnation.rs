@@ -62,8 +62,8 @@ impl Incarnation {
     }
 }
 
-/// The evidence by which a patch with `if-exists` found that its key existed. The evidence decides
-/// whether the patch's cells expire with the key's version.
+/// Records what a patch with the condition `if-exists` found as proof that its key existed. This
+/// record decides whether the patch's cells expire with the key's last PUT or DELETE.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Basis {
     /// The patch had no `if-exists`. Such a patch may create the key.

@@ -1,8 +1,9 @@
-//! Labels: the UTF-8 texts that stand for the keys, fields and members of Redis, which may be any
+//! Labels: the UTF-8 encoding of Redis keys, field names and members, all of which may be arbitrary
 //! bytes.
 //!
-//! A byte B that is not valid UTF-8 becomes the character U+EF00+B. Characters of that range are
-//! escaped byte by byte, so different names stay different.
+//! A byte B that is not valid UTF-8 becomes the character U+EF00+B. If a name already contains a
+//! character from that range, each byte of the character is escaped too, so different names get
+//! different labels.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;

@@ -67,7 +67,7 @@ pub enum Patch {
 /// The reason why a key does not take a patch. Nothing was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PatchError {
-    /// The key's value has another type than the patch needs.
+    /// The patch does not apply to the type of the key's value.
     WrongType,
     /// The counter would leave the range of 64 bits.
     Overflow,

@@ -1,7 +1,7 @@
 //! The cells that a patch or a touch writes, given the state of its key (protocol §22).
 //!
-//! The store makes a plan when it checks a request. The cells follow from the plan and the write
-//! ID, which the request gets afterwards.
+//! The store makes a plan when it checks a request. The request gets its write ID afterwards, and
+//! the plan and that ID together determine the cells.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,16 +34,17 @@ pub struct PatchPlan {
     pub total: Option<RunningTotal>,
     /// The writer's old totals that this write combines into one. Every replica has these totals.
     pub fold: Option<Box<Fold>>,
-    /// The amount that is already stored under the increment's ID. A retry writes the same amount
-    /// again, and so counts once.
+    /// If the increment is a retry, the amount that is already stored under its ID. The retry
+    /// writes the same amount again, and so counts once.
     pub repeated_amount: Option<i128>,
     /// The write IDs on which the write depends: those of the key's version, TTL overrides and
     /// strings. IDs that are stable or from the same writer are left out.
     pub causes: Vec<WriteId>,
-    /// The write's timestamp must be later than this deadline of the key's expired version.
-    /// Otherwise the new cells would expire with that version.
+    /// The deadline of the key's last PUT or Redis string if that value has expired, and otherwise
+    /// zero. The write must get a later timestamp, or the new cells would expire with that value.
     pub after: Timestamp,
-    /// The write depends on the stable writes up to this time.
+    /// The base timestamp for the write's dependencies: the write implicitly depends on the stable
+    /// writes up to this time.
     pub base: Timestamp,
     /// The string cell of a Redis SET. If this field is set, any patch is ignored.
     pub string: Option<Box<PlannedString>>,
@@ -100,8 +101,8 @@ pub struct RunningTotal {
     pub amount: i128,
     /// The value of the whole counter.
     pub counter: i128,
-    /// The period in which the plan can serve further increments: from the store's check of the key
-    /// up to the next deadline of any part of the key.
+    /// The period in which further increments can reuse the plan without a new check in the store.
+    /// The period begins when the store checks the key, and ends when any part of the key expires.
     pub valid: Range<Timestamp>,
 }
 
@@ -170,8 +171,9 @@ impl PatchPlan {
 
     fn name_in(&self, incarnation: Incarnation, part: CellName) -> CellName {
         match part {
-            // The members of a sorted set need no copy for each incarnation: ZADD has no
-            // `if-exists`, so no DELETE hides its cells.
+            // The members of a sorted set need no copy for each incarnation. Only the cells of an
+            // `if-exists` patch can be hidden by an earlier DELETE, and ZADD never sets
+            // `if-exists`.
             CellName::Field(label)
                 if self.is_named_by_incarnation && !has_marker(label.as_bytes()) =>
             {

@@ -1,7 +1,7 @@
 //! The stored form of sorted sets (ADR 47).
 //!
 //! A sorted set is an object with one field for each member: `{"$z:ann":"1.5"}`. It thus merges by
-//! member, like any object. Later releases must read this form.
+//! member, like any object. Later releases must be able to read this form.
 
 use std::cmp::Ordering;
 

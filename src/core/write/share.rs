@@ -36,8 +36,9 @@ impl ShareName {
 pub struct ShareAuthor([u8; 8]);
 
 impl ShareAuthor {
-    /// Hashes `writer` together with `ended_upto`. The writer must not add to shares that began at
-    /// or before that time, and hashing the time gives the writer's new shares different names.
+    /// Hashes `writer` together with `ended_upto`, the time up to which the writer's shares are
+    /// closed to further increments. Including that time gives the writer's new shares other names
+    /// than its closed shares.
     pub fn new(writer: Writer, ended_upto: Timestamp) -> Self {
         let bytes = postcard::to_stdvec(&(writer, ended_upto)).unwrap_or_default();
         Self(xxh3_64(&bytes).to_le_bytes())

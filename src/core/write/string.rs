@@ -13,8 +13,8 @@ const COMPRESSED_MIN_BYTES: usize = 2 << 10;
 /// Creation.
 impl Value {
     /// Returns the stored form of a Redis string, from cluster level 4 on. A canonical integer
-    /// becomes a JSON number, so that it can be incremented. If `is_boxed`, HTTP shows the string
-    /// wrapped in a JSON object (a box), even if the string is text.
+    /// becomes a JSON number, so that it can be incremented. If `is_boxed` is true, HTTP shows the
+    /// string wrapped in a JSON object (a box), even if the string is text.
     pub fn of_string(bytes: &[u8], is_boxed: bool) -> Self {
         Self::of_integer(bytes)
             .or_else(|| compress(bytes, is_boxed))
@@ -49,7 +49,7 @@ impl Value {
     }
 }
 
-/// Conversions. Each takes time in proportion to the expanded size.
+/// Conversions. Each takes time in proportion to the string's uncompressed size.
 impl Value {
     /// Returns the raw string in compressed form, if compression saves at least a quarter of the
     /// string's size. Otherwise returns the value unchanged.
@@ -59,7 +59,8 @@ impl Value {
         compressed.unwrap_or_else(|| self.clone())
     }
 
-    /// Reverses [`Value::compressed`]. A damaged string stays as it is.
+    /// Returns the raw string in decompressed form. Returns the value unchanged if it is not
+    /// compressed, or if the compressed data is damaged.
     pub(crate) fn expanded(&self) -> Self {
         if let Some((frame, trailer)) = self.payload()
             && trailer.is_compressed
@@ -83,7 +84,8 @@ impl Value {
             .is_some_and(|(frame, _)| compression::expand_onto(frame, output))
     }
 
-    /// Returns the value as HTTP clients and exports see it. A damaged string becomes `null`.
+    /// Returns the value as HTTP clients and exports see it. A compressed string whose data is
+    /// damaged becomes `null`.
     #[must_use]
     pub fn to_json(&self) -> Self {
         let Some((_, trailer)) = self.payload() else {
@@ -155,8 +157,8 @@ impl Value {
         }
     }
 
-    /// True if both values are the same string. Raw strings are compared as they are stored, since
-    /// equal bytes compress alike.
+    /// True if both values are the same string. Raw strings are compared as they are stored,
+    /// without decompressing, because equal strings compress to equal bytes.
     pub(crate) fn is_same_string(&self, other: &Self) -> bool {
         match (self.payload(), other.payload()) {
             (Some((one, first)), Some((two, second))) => {

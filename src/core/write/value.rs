@@ -1,12 +1,12 @@
 //! The bytes of a value, and the buffers that hold them.
 //!
-//! A value is JSON text, or from level 4 on a *raw string* of the Redis port. A raw string ends
-//! with a trailer, a byte with which no JSON text ends, so every format can store either kind in
-//! the same field.
+//! A value is JSON text or, from cluster level 4 on, a *raw string*: the bytes of a Redis string. A
+//! raw string ends with a *trailer*, a flag byte that cannot end a JSON text. Every message and
+//! file format can therefore store either kind of value in the same field.
 //!
-//! A value is copied into an allocation of its own, which a later value of the same key may reuse.
-//! A large value stays in the buffer of the message that brought it. `compression` compresses raw
-//! strings, and `nesting` checks the depth of JSON.
+//! A value is normally copied into an allocation of its own, which a later value of the same key
+//! may reuse. A large value stays in the buffer of the message that brought it. `compression`
+//! compresses raw strings, and `nesting` checks the depth of JSON.
 
 pub(crate) mod compression;
 mod nesting;
@@ -70,8 +70,8 @@ pub struct Value(Buffer);
 #[derive(Clone)]
 enum Buffer {
     /// The value's own allocation: its bytes, followed by any number of [`PADDING`] bytes. The
-    /// buffer is not a `str`, because safe code cannot overwrite a `str` in place. The `Arc` is not
-    /// the standard one, which would add a weak count.
+    /// buffer is not a `str`, because safe code cannot overwrite a `str` in place. This `Arc` is
+    /// smaller than `std::sync::Arc`, because it has no weak count.
     Own(Arc<[u8]>),
     /// A slice of the message buffer in which the value arrived. The `Arc` keeps a value at two
     /// machine words. Only an absent [`OptionalValue`] has `None`.
@@ -88,8 +88,9 @@ impl Value {
         is_shallow(text).then(|| Self::from_trusted(text))
     }
 
-    /// Like [`Value::new`], for a text that lies in `message`. If a large text fills nearly all of
-    /// the message, the value keeps the message's buffer, and makes no copy.
+    /// Like [`Value::new`], for a `text` that is a slice of `message`. If the text is large and
+    /// fills nearly all of the message, the value shares the message's buffer instead of copying
+    /// the text.
     pub fn within(message: &Bytes, text: &str) -> Option<Self> {
         is_shallow(text).then(|| Self::trusted_within(message, text.as_bytes()))
     }
@@ -145,7 +146,8 @@ impl Value {
         self.payload().is_some()
     }
 
-    /// Creates a value without validation, for text that this node has persisted itself.
+    /// Creates a value without validation, for JSON text that this node has built or persisted
+    /// itself.
     pub(crate) fn from_trusted(text: &str) -> Self {
         Self(Buffer::Own(text.as_bytes().into()))
     }
@@ -192,7 +194,7 @@ impl Value {
         self.size()
     }
 
-    /// Starts to load both ends of the buffer into the CPU's cache.
+    /// Prefetches the start and the end of the value's buffer into the CPU's cache.
     pub(crate) fn preload(&self) {
         if let Buffer::Own(buffer) = &self.0 {
             black_box((Arc::strong_count(buffer), buffer.last().copied()));
@@ -237,7 +239,7 @@ impl OptionalValue {
     }
 }
 
-/// True if `bytes` take at least seven eighths of `room`, and fit.
+/// True if `bytes` is at most `room`, and at least seven eighths of `room`.
 fn nearly_fills(bytes: usize, room: usize) -> bool {
     (room - room / 8..=room).contains(&bytes)
 }

@@ -1,7 +1,7 @@
-//! Writes the text of a merged object or set.
+//! Helpers that write the JSON text of a merged object or set.
 
-/// Appends a JSON string to an open object or array. A comma precedes the string unless the string
-/// is the first item.
+/// Appends `text` as a JSON string to `json`, an object or array that is not closed yet. A comma
+/// precedes the string unless the string is the first item.
 pub(crate) fn push_string(json: &mut Vec<u8>, text: &str) {
     if json.len() > 1 {
         json.push(b',');

@@ -14,7 +14,7 @@ use crate::core::write::{Value, boxes};
 #[derive(Debug, Clone)]
 pub(crate) struct PartRef<'a, J = &'a [u8]> {
     pub(crate) label: Cow<'a, str>,
-    /// Empty for a member of a set.
+    /// The field's JSON value. It is empty for a member of a set.
     pub(crate) json: J,
 }
 

@@ -100,8 +100,8 @@ impl CheckedAddition {
     }
 }
 
-/// Returns the latest share (running total) among the live `cells` to which this writer may keep
-/// adding.
+/// Finds the shares (running totals) among the live `cells` to which this writer may keep adding,
+/// and returns the latest one.
 fn own_share<'a>(
     cells: impl Iterator<Item = &'a StoredCell>,
     incarnation: Incarnation,
@@ -147,8 +147,9 @@ fn string_number(view: &KeyView, is_integer: bool) -> Option<Decimal> {
     }
 }
 
-/// True if readers would add a share (a per-writer increment) to the key's string. They would not
-/// if patches of a JSON object have produced that string.
+/// True if a share (a per-writer increment) would be added to the key's string when the key is
+/// read. False if the string is not a number, or was written by patching the JSON object that wraps
+/// a string.
 fn shows_shares(cells: &KeyCells, now: Timestamp) -> bool {
     let state = cells.live_parts(now).zip(cells.lead(now));
     state.is_none_or(|(live, lead)| {

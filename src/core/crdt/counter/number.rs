@@ -1,4 +1,5 @@
-//! Strings with fractions: a counter or a string's number, plus the shares of INCRBYFLOAT.
+//! Reads a key that INCRBYFLOAT has incremented. Its value is the number in its counter or string,
+//! plus each writer's running total of these increments (the writer's share).
 
 use super::Counter;
 use crate::core::crdt::parts::LiveParts;
@@ -27,8 +28,9 @@ impl Number<'_> {
                 false,
             );
         }
-        // A patched version is out of date, so its number is not used. Below cluster level 4, a
-        // Redis SET is stored as such a patch, of the JSON object that wraps the string.
+        // If a patch has overridden a field of the last PUT, the PUT's number is out of date and is
+        // not used. Below cluster level 4, a Redis SET is stored as such a patch: it changes the
+        // JSON object that wraps the string.
         let is_patched = live.parts.hidden().count > 0;
         let value = live
             .version()

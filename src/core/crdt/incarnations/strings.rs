@@ -1,9 +1,10 @@
-//! The strings of one key: one cell for each incarnation (protocol §22, ADR 46).
+//! The Redis strings of one key: one cell for each incarnation (protocol §22, ADR 46).
 //!
 //! Sites that create a key concurrently each begin an incarnation, and neither erases the other's.
-//! The incarnation with the latest save or touch *leads*: it gives the key's value, even once it
-//! has expired, because older strings would otherwise reappear. An expired string stays whole,
-//! because a touch carries no value.
+//! The incarnation with the latest SET or change of deadline (touch) *leads*: its string is the
+//! key's value. It leads even after it has expired, because older strings would otherwise reappear.
+//! An expired string keeps its bytes, because a late touch may revive the string and carries no
+//! value.
 //!
 //! Invariant: [`Strings::elect`] has run since the last change of a string or a TTL override.
 
@@ -63,13 +64,13 @@ pub(crate) struct WinningString {
     pub(crate) deadline: Timestamp,
     /// See [`StringIncarnation::due_at`].
     pub(crate) due_at: Timestamp,
-    /// True once the string has been expired. It then stays hidden even from a reader whose clock
-    /// is before the deadline.
+    /// True once the store has marked the string as expired. The string then stays hidden even from
+    /// a reader whose clock is before the deadline.
     pub(crate) is_removed: bool,
 }
 
-/// The count and the write times of the string tombstones, which a SET leaves in place of the key's
-/// other strings.
+/// The number of a key's string tombstones, and the range of their write times. A SET overwrites
+/// one string of the key, and turns the other strings into these tombstones.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct EndedStrings {
     pub(crate) count: usize,
@@ -138,8 +139,8 @@ impl Strings {
         }
     }
 
-    /// Drops the cells that a new version erases, as `admits` decides. These can only be the oldest
-    /// strings and the `Rewrite`.
+    /// Drops the cells for which `admits` returns false, because a new PUT or DELETE has erased
+    /// them. Only the oldest strings and the `Rewrite` cell can be affected.
     pub(super) fn retain_admitted(&mut self, admits: impl Fn(&Cell) -> bool) {
         if self.has_rewrite() && !admits(&self.cells[self.len() - 1]) {
             self.cells.remove(self.len() - 1, &());
@@ -149,9 +150,9 @@ impl Strings {
         }
     }
 
-    /// Chooses the string that gives the key's value (the leader): the one that was last set or
-    /// touched. There is no leader if `version_touch`, the latest touch of the key's PUT, is later
-    /// still.
+    /// Chooses the string that gives the key's value (the leader): the string whose value or
+    /// deadline was written last. `version_touch` is the latest change of the deadline of the key's
+    /// PUT. If that change is even later, the PUT gives the value, and there is no leader.
     pub(super) fn elect(&mut self, ttl_overrides: &TtlOverrides, version_touch: Option<WriteId>) {
         let removed_at = self
             .leader
@@ -200,8 +201,8 @@ impl Strings {
             .ok_or(at)
     }
 
-    /// Iterates over the cells whose names sort after `after`. It may skip cells that were written
-    /// at or before `since`.
+    /// Iterates over the cells whose names sort after `after`. As an optimization, cells that were
+    /// written at or before `since` may be skipped.
     pub(crate) fn written_since<'a>(
         &'a self,
         after: Option<NameRef<'a>>,
@@ -291,7 +292,7 @@ impl Strings {
         ended.map(|(_, it)| &it.cell.name)
     }
 
-    /// Returns the memory of the structures, without the values.
+    /// Returns the memory of the string cells, not counting their values.
     pub(crate) fn weight(&self) -> usize {
         size_of::<Self>() + self.cells.len() * (size_of::<usize>() + weights::CELL)
     }

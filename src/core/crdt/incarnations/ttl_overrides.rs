@@ -16,8 +16,8 @@ use crate::core::write::incarnation::Incarnation;
 /// replica where the value had expired before the override arrived.
 #[derive(Debug, Clone)]
 pub(crate) enum ValueCopy {
-    /// The override has no copy: its touch saw no live version in the incarnation, or a string has
-    /// replaced the version's value.
+    /// The override has no copy. Either the incarnation had no live PUT when the override was
+    /// written, or a Redis string has replaced the PUT's value.
     Missing,
     Held(Value),
     /// The copy was dropped, because the deadline of the TTL override has passed.
@@ -64,7 +64,7 @@ impl TtlOverride {
     }
 }
 
-/// An entry in the list of a key that has several TTL overrides.
+/// A TTL override and its `is_used` flag, as stored in a key that has several overrides.
 #[derive(Debug, Clone)]
 pub(crate) struct ListedTtlOverride {
     ttl_override: TtlOverride,
@@ -120,8 +120,8 @@ impl Summary<ListedTtlOverride> for TtlOverrideSummary {
 
 type TtlOverrideList = Sequence<ListedTtlOverride, TtlOverrideSummary>;
 
-/// A key's TTL overrides, in the order of their incarnations. A single override, as a session has,
-/// is stored inline without an allocation, and without an `is_used` flag.
+/// A key's TTL overrides, in the order of their incarnations. A key with a single override, such as
+/// a typical web session, stores the override inline, with no allocation and no `is_used` flag.
 #[derive(Debug, Clone)]
 pub(crate) enum TtlOverrides {
     One(TtlOverride),
@@ -165,7 +165,8 @@ impl TtlOverrides {
         }
     }
 
-    /// Replaces the value's copy in the TTL override of `incarnation`, if that override exists.
+    /// Replaces the copy of the PUT's value that the TTL override of `incarnation` holds. Does
+    /// nothing if there is no such override.
     pub(super) fn set_copy(&mut self, incarnation: Incarnation, copy: ValueCopy) {
         if let Some(ttl_override) = self.get(incarnation) {
             self.set(TtlOverride {
@@ -238,8 +239,8 @@ impl TtlOverrides {
         }
     }
 
-    /// Iterates over the TTL overrides from the index `start` on. It may skip overrides that were
-    /// written at or before `since`.
+    /// Iterates over the TTL overrides from the index `start` on. As an optimization, overrides
+    /// that were written at or before `since` may be skipped.
     pub(crate) fn written_since(
         &self,
         start: usize,

@@ -1,4 +1,4 @@
-//! Writes the answer to one query, within a budget.
+//! Encodes the answer to one query about a Redis key, within a budget of work and bytes.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,8 +15,8 @@ use crate::core::request::{
 };
 use crate::core::write::Value;
 
-/// A scan returns a collection of up to this many parts whole, whatever the scan's limit, as Redis
-/// does by default.
+/// A scan ignores its page limit and returns the whole collection if the collection has at most
+/// this many parts. Redis does the same by default.
 const UNPAGED_PARTS_MAX: usize = 512;
 
 /// The number of random positions that sampling probes for each requested member, before it falls
@@ -262,9 +262,10 @@ impl<'a> Answering<'a, '_> {
         Ok(())
     }
 
-    /// Samples `count` parts of a large collection by probing random positions. If nearly all
-    /// positions have tombstones, as after many pops in an outage, this method takes the parts that
-    /// follow a random cell. Returns `None` if the caller must list all parts instead.
+    /// Samples `count` parts of a large collection by probing random positions. The probes fail if
+    /// nearly all positions hold tombstones, for example after many SPOPs while an outage delays
+    /// garbage collection. The method then takes the parts that follow a random cell. Returns
+    /// `None` if the caller must list all parts instead.
     fn draw(&self, seed: u64, count: usize, may_repeat: bool) -> Option<Vec<MergedPart<'a>>> {
         if count > self.head.len / 4 {
             return None;

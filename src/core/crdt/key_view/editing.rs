@@ -1,7 +1,7 @@
 //! Chooses the write that an edit of a Redis collection becomes (ADR 47).
 //!
-//! A part that has the wanted content already is written again, so that it outlasts an earlier
-//! removal at another site.
+//! A field or member is written even if it already has the requested content. The new write then
+//! wins against an earlier, concurrent removal at another site.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,8 +56,8 @@ pub(super) fn resolve(
         return Err(KeyOutcome::Absent);
     }
     let mut write = ClientWrite::patch(key.clone(), patch);
-    // Setting fields requires that the hash still exists, so a concurrent DELETE also removes the
-    // new fields. The hash may be a session, and no field may survive a logout.
+    // A write to an existing hash is marked `if_exists`, so that a concurrent DELETE also removes
+    // the new fields. The hash may be a web session, of which no field may survive a logout.
     write.options.if_exists = existing.is_some() && matches!(edit, Edit::SetFields(_));
     Ok(ResolvedEdit {
         patch: write,
@@ -68,9 +68,9 @@ pub(super) fn resolve(
     })
 }
 
-/// Returns the write for `Edit::Empty`. If one patch suffices, the write removes only the members
-/// that this replica has, so that a concurrently added member stays in the set. Otherwise the write
-/// is a DELETE.
+/// Returns the write that empties a key (`Edit::Empty`). If one patch can remove all members of a
+/// set or sorted set, the write is that patch, so that a concurrently added member survives.
+/// Otherwise the write is a DELETE.
 fn emptying(collection: Collection, key: &Key) -> ResolvedEdit {
     let kind = collection.kind();
     let is_one_patch = matches!(kind, RedisType::Set | RedisType::SortedSet)
@@ -137,8 +137,9 @@ fn range_removal(collection: Collection, kind: RedisType, range: &MemberRange) -
     )
 }
 
-/// Removes duplicate labels from `parts`, keeping the last content, and respells each label as it
-/// is stored. Returns these parts, and how many of them the collection lacks.
+/// Removes duplicate labels from `parts`, keeping the last content of each. If the collection
+/// stores a label with different escaping, the stored label is used. Returns the resulting parts,
+/// and how many of them are new to the collection.
 fn additions<'a, T>(
     collection: Collection,
     parts: impl DoubleEndedIterator<Item = (&'a Arc<str>, T)>,

@@ -1,8 +1,9 @@
-//! Lists and streams: the elements in the order of their labels (ADR 60).
+//! Redis lists and streams. Each element is a cell, and the elements are ordered by their labels
+//! (ADR 60).
 //!
-//! Invariant: the greatest ID that a stream has had is that of its last entry or of a *mark*, a
-//! hidden element that only keeps an ID. The removal of the last entry writes a mark, and only a
-//! greater mark removes one.
+//! Invariant: the greatest ID that a stream has ever had is the ID of its last entry or of a
+//! *mark*, a hidden element that only keeps an ID. Removing the last entry writes a mark. A mark is
+//! removed only when a mark with a greater ID is written.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -66,7 +67,8 @@ impl<'a> Elements<'a> {
         Patch::Elements(ElementKind::List, labels.zip(values).collect())
     }
 
-    /// Returns the patch that removes these elements, which are sorted and distinct.
+    /// Returns the patch that removes the elements with these `labels`, which must be sorted and
+    /// distinct.
     pub(super) fn removal(self, kind: ElementKind, labels: Vec<Arc<str>>) -> Patch {
         let ended = labels
             .last()

@@ -10,8 +10,9 @@ use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{FieldCopy, NameRef, ValueType, hash_with_id};
 use crate::core::write::patch::{array_strings, object_fields};
 
-/// A stored integer counts as a counter only below this magnitude. Any sum of 64-bit increments is
-/// far smaller, so an exported counter still takes increments after the counter is imported.
+/// A stored integer can be incremented only if its magnitude is below this limit. Any realistic sum
+/// of 64-bit increments is far smaller, so a counter that was exported and imported can still be
+/// incremented.
 const COUNTER_MAX: u128 = 1 << 120;
 /// The bytes of the two quotes and the comma around a member or a field's name in JSON.
 const PUNCTUATION_BYTES: usize = 3;
@@ -111,8 +112,8 @@ impl Base {
         if self.hashes.is_empty() || name.value_type() != self.value_type {
             return None;
         }
-        // Only these two kinds of cell permanently hide a field or member of the last PUT. A field
-        // copy that belongs to one incarnation overrides the PUT's field only until that copy
+        // Only a set member and a field's common copy permanently hide a part of the last PUT. A
+        // field copy that belongs to one incarnation overrides the PUT's field only until that copy
         // expires.
         let (NameRef::Field(label, FieldCopy::Common) | NameRef::Member(label)) = name else {
             return None;

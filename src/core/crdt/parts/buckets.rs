@@ -1,8 +1,9 @@
 //! Expiry buckets: sums over a key's cells that hold a value and expire together.
 //!
-//! Most keys have one bucket. A read, a digest and a touch go through the buckets, and not through
-//! the cells. In an outage, a key keeps a bucket for each of its ended incarnations. Searches skip
-//! these buckets by the summaries of the [`Sequence`].
+//! Most keys have one bucket. Reads, digests and deadline changes use the buckets' sums, so they
+//! need not visit the cells. While an outage delays garbage collection, a key keeps a bucket for
+//! each of its expired incarnations. Searches use the summaries in the [`Sequence`] to skip these
+//! buckets.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -16,8 +17,9 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::{CellName, ValueType};
 use crate::core::write::incarnation::Incarnation;
 
-/// The most buckets of a key that one step expires, although the step always finishes the current
-/// incarnation. The limit is needed because a repair or a log replay can add any number of buckets.
+/// One step stops marking a key's buckets as expired after this many, once it has finished the
+/// current incarnation. The limit keeps the step short, because a repair or a log replay can add
+/// any number of buckets.
 const EXPIRED_AT_ONCE: usize = 256;
 
 /// The properties that all cells of an expiry bucket share. The sort order keeps each incarnation's
@@ -49,7 +51,7 @@ pub(crate) struct Sums {
     pub(crate) copies: usize,
     pub(crate) shares: usize,
     pub(crate) hash: u64,
-    /// The size of the cells in a message.
+    /// The encoded size of the cells in a message to a peer, in bytes.
     pub(crate) bytes: usize,
     /// The memory of the cells.
     pub(crate) weight: usize,
@@ -102,12 +104,12 @@ pub(crate) struct ExpiryBucket {
     pub(crate) sums: Sums,
     /// An upper bound of the timestamps of the cells.
     pub(crate) latest: Timestamp,
-    /// True once the cells have been expired. They then stay hidden even from a reader whose clock
-    /// is before the deadline.
+    /// True once the store has marked the cells as expired. They then stay hidden even from a
+    /// reader whose clock is before the deadline.
     pub(crate) is_expired: bool,
-    /// The time from which the incarnation can be garbage-collected, once all its buckets have
-    /// expired. While any of them is live, and always for a bucket that expires with the key's
-    /// version, this field is [`Timestamp::MAX`].
+    /// The time from which the bucket's incarnation can be garbage-collected. It is
+    /// [`Timestamp::MAX`] until all buckets of the incarnation have expired. It is always
+    /// [`Timestamp::MAX`] for a bucket that expires with the key's version.
     pub(crate) due_at: Timestamp,
     /// The rank index of the bucket's sorted-set members, or list or stream elements. `None` until
     /// the bucket has such a member or element.
@@ -124,8 +126,8 @@ impl ExpiryBucket {
         }
     }
 
-    /// True if all buckets of this incarnation have expired, so that the cells await garbage
-    /// collection. Cells that hide a field or member of the key's last PUT are excluded.
+    /// True if the bucket's cells await garbage collection: all buckets of their incarnation have
+    /// expired, and the cells hide no field or member of the key's last PUT.
     fn is_garbage(&self) -> bool {
         self.due_at < Timestamp::MAX && !self.key.hides
     }
@@ -146,7 +148,8 @@ fn ends_with(lifetime: ValueLifetime, deadline: Timestamp) -> bool {
     !lifetime.has_value && deadline == lifetime.deadline || deadline == Timestamp::ZERO
 }
 
-/// Returns the latest write or deadline of the buckets, or zero if there are none.
+/// Returns the latest write timestamp or deadline in any of the buckets, or zero if there are no
+/// buckets.
 pub(crate) fn last_time<'a>(buckets: impl Iterator<Item = &'a ExpiryBucket>) -> Timestamp {
     let times = buckets.map(|bucket| bucket.latest.max(bucket.key.deadline));
     times.max().unwrap_or_default()
@@ -257,9 +260,9 @@ impl ExpiryBuckets {
         });
     }
 
-    /// Updates the deadlines of the buckets that expire with the version, and of the buckets of the
-    /// `overridden` incarnation, from `incarnations`. Returns the earliest time at which a reader
-    /// sees a difference.
+    /// Copies the current deadlines from `incarnations` into two groups of buckets: those that
+    /// expire with the key's version, and those of the `overridden` incarnation. Returns the
+    /// earliest time at which a reader sees a difference.
     pub(super) fn retime(
         &mut self,
         overridden: Option<Incarnation>,
@@ -271,9 +274,9 @@ impl ExpiryBuckets {
             let count = indexes.len();
             visible_from = visible_from.min(self.retime_in(indexes.clone(), incarnations));
             if count > 1 {
-                // The incarnation's buckets have just got one deadline. That can change the
-                // buckets' order and make their bucket keys equal, so the buckets are inserted
-                // again and merged.
+                // The TTL override has given all buckets of the incarnation the same deadline. That
+                // can change the buckets' order and make their keys equal, so the buckets are
+                // reinserted, and those with equal keys are merged.
                 let buckets: Vec<_> = indexes.rev().map(|at| self.0.remove(at, &())).collect();
                 for bucket in buckets {
                     match self.search(bucket.key) {
@@ -303,7 +306,8 @@ impl ExpiryBuckets {
         visible_from
     }
 
-    /// Marks the buckets that [expire next](Self::expiring) as expired.
+    /// Marks [one batch](Self::expiring) of the buckets whose deadline is at most `upto` as
+    /// expired.
     pub(crate) fn expire(&mut self, upto: Timestamp) {
         self.mark_expired(&self.expiring(upto));
     }
@@ -389,9 +393,9 @@ impl ExpiryBuckets {
         buckets.filter(move |it| !it.is_expired && ends.contains(&it.key.deadline))
     }
 
-    /// Returns the buckets to expire in one step, among those whose deadline is at most `upto`.
-    /// These are all buckets that expire with the key's version, and whole incarnations up to about
-    /// `EXPIRED_AT_ONCE` buckets.
+    /// Returns the buckets to expire in one step, among those whose deadline is at most `upto`. The
+    /// result has all such buckets that expire with the key's version, and about `EXPIRED_AT_ONCE`
+    /// other buckets at most. The limit never splits an incarnation.
     pub(crate) fn expiring(&self, upto: Timestamp) -> Vec<BucketKey> {
         let upto = upto.min(Timestamp::MAX.previous());
         let mut keys: Vec<BucketKey> = Vec::new();
@@ -441,12 +445,14 @@ impl ExpiryBuckets {
         self.total().ends
     }
 
-    /// Sums the hashes of the buckets that [end](Self::ending_in) at these times.
+    /// Sums the hashes of the buckets that are not marked as expired, and whose deadline is in
+    /// `ends`.
     pub(crate) fn hash_of(&self, ends: &RangeInclusive<Timestamp>) -> u64 {
         self.0.sum_where(|it| it.ends.portion_in(ends)).hash
     }
 
-    /// Returns the latest deadline of a bucket that has no value at `now`, or zero.
+    /// Returns the latest deadline among the buckets that have expired at `now`, or zero if no
+    /// bucket has.
     pub(crate) fn expired_upto(&self, now: Timestamp) -> Timestamp {
         let hidden = self
             .0

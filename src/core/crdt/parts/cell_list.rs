@@ -1,7 +1,7 @@
 //! The cells of one key, in the order of their names.
 //!
-//! In an outage, a small key can gather millions of tombstones and of cells whose incarnations have
-//! ended. Scans skip both by the summaries of the [`Sequence`].
+//! While an outage delays garbage collection, a key with few live parts can gather millions of
+//! tombstones and expired cells. Scans use the summaries in the [`Sequence`] to skip both.
 
 use std::ops::Range;
 
@@ -115,7 +115,8 @@ impl Summary<StoredCell> for CellBounds {
     }
 }
 
-/// The cells of one key, sorted by their distinct names. All calls must pass the same [`Base`].
+/// The cells of one key, sorted by their distinct names. All calls on one list must pass the same
+/// [`Base`] (the parsed value of the key's last PUT), because the list's summaries depend on it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CellList {
     cells: Sequence<StoredCell, CellBounds>,
@@ -150,8 +151,8 @@ impl CellList {
         cells.filter(move |it| incarnations.passes(it) || base.is_hidden_by(it))
     }
 
-    /// Iterates over the cells whose names sort after `after`. It may skip cells that do not pass
-    /// the filter `incarnations`.
+    /// Iterates over the cells whose names sort after `after`. As an optimization, cells that do
+    /// not pass the filter `incarnations` may be skipped.
     pub(crate) fn around<'a>(
         &'a self,
         after: Option<NameRef<'_>>,
@@ -162,8 +163,8 @@ impl CellList {
         })
     }
 
-    /// Iterates over the cells whose names sort after `after`. It may skip cells that were written
-    /// at or before `since`.
+    /// Iterates over the cells whose names sort after `after`. As an optimization, cells that were
+    /// written at or before `since` may be skipped.
     pub(crate) fn written_since<'a>(
         &'a self,
         after: Option<NameRef<'a>>,
@@ -179,7 +180,8 @@ impl CellList {
         self.cells.search(move |it| it.newest >= time)
     }
 
-    /// Iterates over the tombstones of one kind that can be collected at the horizon `upto`.
+    /// Iterates over the tombstones of one kind that can be collected once the GC horizon has
+    /// reached `upto`.
     pub(crate) fn garbage<'a>(
         &'a self,
         kind: Cleanup,
@@ -201,7 +203,7 @@ impl CellList {
     }
 
     /// Iterates over the cells of one field, beginning with the copy that all incarnations share.
-    /// It may omit cells that are not [effective](Self::effective).
+    /// Cells that cannot [affect a read](Self::effective) may be skipped.
     pub(crate) fn copies_of<'a>(
         &'a self,
         label: &[u8],
@@ -225,7 +227,8 @@ impl CellList {
         self.cells.nearby_partition_point(|it| it.name() < name)
     }
 
-    /// Returns the indexes of a range of names. `None` leaves an end open.
+    /// Returns the indexes of the cells whose names are in the range (`after`, `upto`]. `None`
+    /// leaves that end of the range unbounded.
     fn indexes(&self, after: Option<NameRef<'_>>, upto: Option<NameRef<'_>>) -> Range<usize> {
         let beyond = |name: NameRef<'_>| self.cells.partition_point(|it| it.name() <= name);
         after.map_or(0, beyond)..upto.map_or(self.len(), beyond)

@@ -1,8 +1,9 @@
 //! The encoding of packed cells. The bytes never leave the process, so the format may change
 //! freely.
 //!
-//! The cells of one key repeat a few writers, timestamps and incarnations. Each is written once, in
-//! postcard format, and afterwards as its position among those of its kind.
+//! The cells of one key repeat a few writers, timestamps and incarnations, so these values are
+//! dictionary-encoded. The first occurrence of a value is written in postcard format, and each
+//! later occurrence as a one-byte index.
 
 use std::sync::Arc;
 
@@ -36,8 +37,8 @@ enum PackedName<T> {
     Element(ElementKind, T),
 }
 
-/// The encoded content of a cell. Unlike for [`CellContent`], decoding does not validate a field's
-/// value.
+/// The encoded content of a cell. Decoding skips the validation of a field's value, which decoding
+/// a [`CellContent`] would perform.
 #[derive(Serialize, Deserialize)]
 enum PackedContent<T> {
     Field(T),
@@ -166,8 +167,8 @@ impl Packer {
             }
             (None, []) => self.put(&PackedContent::<()>::Other(cell.shared.content.clone())),
             (None, json) => {
-                // The length and then the bytes are postcard's encoding of a slice. Serializing the
-                // slice itself would write it byte by byte.
+                // Postcard encodes a slice as its length followed by its bytes. Writing these two
+                // directly is faster, because serializing the slice would write one byte at a time.
                 self.put(&PackedContent::Field(json.len()));
                 self.bytes.extend_from_slice(json);
             }

@@ -63,7 +63,7 @@ impl<'a> LiveParts<'a> {
             .filter(move |it| self.includes(it))
     }
 
-    /// Like [`LiveParts::cells`], for the names beyond `after` and up to `upto`.
+    /// Returns the live cells whose names are in the range (`after`, `upto`], in order.
     pub(in crate::core::crdt) fn between(
         self,
         after: NameRef<'a>,
@@ -86,8 +86,8 @@ impl<'a> LiveParts<'a> {
             .effective(after, upto, self.filter, self.parts.base())
     }
 
-    /// Returns the [effective](Self::effective) cells of the field `label`, and perhaps a few of
-    /// the field's other cells.
+    /// Returns the cells of the field `label` that can [affect a read](Self::effective), and
+    /// perhaps a few of the field's other cells.
     pub(in crate::core::crdt) fn copies_of(
         self,
         label: &[u8],
@@ -99,7 +99,8 @@ impl<'a> LiveParts<'a> {
         PartState::of(self.copies_of(label), |it| self.includes(it))
     }
 
-    /// Iterates in order over the fields that have an [effective](Self::effective) cell.
+    /// Iterates in order over the fields that have a cell which can [affect a
+    /// read](Self::effective).
     pub(in crate::core::crdt) fn fields(self) -> impl Iterator<Item = (&'a str, PartState<'a>)> {
         let mut cells = self.overrides(ValueType::Object).peekable();
         std::iter::from_fn(move || {
@@ -159,8 +160,8 @@ impl<'a> LiveParts<'a> {
             .min()
     }
 
-    /// Returns the bytes that a reader may see: those of the live cells, and those of the key's
-    /// whole value that no cell hides.
+    /// Returns the size in bytes of the key's visible data: the live cells, plus the parts of the
+    /// key's whole value that no cell overrides.
     pub(in crate::core::crdt) fn bytes(self) -> usize {
         let version = self.version().map_or(0, Value::size);
         version.saturating_sub(self.parts.hidden().bytes) + self.cell_bytes()

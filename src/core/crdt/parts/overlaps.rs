@@ -1,8 +1,8 @@
 //! Counts the fields that have a value in several incarnations, so that HLEN visits no cell.
 //!
-//! The combinations of incarnations grow with their number, so a key with many buckets keeps no
-//! counts. Nearly all incarnations of such a key have ended, so a reader examines the fields of the
-//! live ones instead.
+//! One count is kept for each combination of expiry buckets that have fields in common. There can
+//! be very many combinations, so a key with many buckets keeps no counts. Nearly all incarnations
+//! of such a key have expired, so a reader examines the fields of the live incarnations instead.
 
 use super::buckets::BucketKey;
 use crate::core::crdt::incarnations::Incarnations;

@@ -1,8 +1,8 @@
 //! The order of a sorted set: by score, and then by member. The elements of lists and streams all
 //! have the same score, so they sort by label.
 //!
-//! Each bucket of cells has a [`ScoreList`] of its own, so the expiry of an incarnation changes no
-//! list. A [`Ranking`] reads the lists of the live buckets as one.
+//! Each bucket of cells has a [`ScoreList`] of its own, so no `ScoreList` has to change when an
+//! incarnation expires. A [`Ranking`] reads the score lists of the live buckets as one sorted list.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -48,8 +48,9 @@ impl ScoreList {
         self.0.len()
     }
 
-    /// Inserts a member. If the list already has that member, the caller must remove the old entry
-    /// next. With an equal score, the new entry goes behind the old one.
+    /// Inserts a member. If the list already has an entry for that member, the caller must then
+    /// remove the old entry. If both entries have the same score, the new entry is placed after the
+    /// old one.
     pub(crate) fn insert(&mut self, score: Score, text: PartText) {
         let new = RankedMember { score, text };
         let index = self

@@ -1,8 +1,8 @@
 //! Adds the live shares of a field or a string to the stored value of that field or string
 //! (protocol §22).
 //!
-//! A *share* is one writer's running total of increments. A concurrent write may have left a value
-//! that is no number. The shares then do not count.
+//! A *share* is one writer's running total of increments. If a concurrent write has stored a value
+//! that is not a number, the shares are ignored.
 
 use std::borrow::Cow;
 
@@ -106,8 +106,8 @@ impl<'a> PartState<'a> {
         state
     }
 
-    /// Takes the value from `original`, unless a cell overrides the original. `original` returns
-    /// the JSON of this field or member in the key's last PUT.
+    /// Falls back to the value in the key's last PUT, unless a cell overrides that value. The
+    /// callback `original` returns the JSON of this field or member in the PUT.
     pub(crate) fn over(mut self, original: impl FnOnce() -> Option<&'a [u8]>) -> Self {
         if !self.overrides_version {
             self.value = original();

@@ -3,8 +3,8 @@
 //! A field's number is its value plus its shares, the running totals of each writer. These cells
 //! may lie in several buckets, so no bucket can rank the field. A key with shares therefore has one
 //! [`Tally`] for the cells that are live at one time, and each change of a cell updates it. The
-//! tally serves every reader that finds the same cells live. If an incarnation ends while another
-//! goes on, the next reader makes a new one.
+//! tally serves every reader that finds the same cells live. If one incarnation expires while
+//! another stays live, the next reader rebuilds the tally.
 //!
 //! The tally leaves out a field whose value still comes from the version. The reader handles that
 //! field, because only the reader has the version's text.
@@ -110,9 +110,10 @@ impl Tally {
         self.count == LiveCount::of(live)
     }
 
-    /// Updates the tally after one cell has changed. `field` is the changed field with the field's
-    /// tally entry from before the change, and `live` has the parts afterwards, as of the tally's
-    /// time. Returns false if the key has too many buckets to keep a tally up to date.
+    /// Updates the tally after one cell has changed. If the cell belongs to a field, `field` has
+    /// the field's label and its tally entry from before the change. `live` shows the parts after
+    /// the change, at the time `self.as_of`. Returns false if the key has too many expiry buckets
+    /// to keep a tally up to date.
     pub(in crate::core::crdt) fn follow(
         &mut self,
         field: Option<(&str, TallyEntry)>,

@@ -1,4 +1,5 @@
-//! Describes how patches have formed a key's value, for editors and restores.
+//! Describes how patches have built a key's value. Tools that edit or restore the key need this
+//! description.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,9 +19,10 @@ pub struct PatchedForm {
     pub created: Option<Timestamp>,
     /// True if a touch has set the deadline.
     pub is_touched: bool,
-    /// The amount of the increment [`ReservedId::Initial`], or 0.
+    /// The counter's initial value (the increment [`ReservedId::Initial`]), or 0 if there is none.
     pub initial: i128,
-    /// The amount of the increment [`ReservedId::Restored`].
+    /// The count that an import has added from a backup (the increment [`ReservedId::Restored`]),
+    /// if any.
     pub restored: Option<i128>,
 }
 

@@ -1,5 +1,6 @@
-//! Counts the items and nodes that a thread visits within keys, so that a test can bound the work
-//! of a command without a clock. No decision reads the count, and a release build keeps none.
+//! Counts the cells, buckets and B-tree nodes that a thread visits, so that a test can bound the
+//! work of a command without a clock. The count never affects behaviour, and a release build does
+//! not keep it.
 
 use std::cell::Cell;
 

@@ -1,7 +1,8 @@
 //! The label and the short value of a field or member, in at most one allocation.
 //!
-//! Most texts leave four of their bytes unused. These hold the *offset*: the milliseconds by which
-//! the cell's deadline is later than that of its template.
+//! Most texts leave four bytes of their space unused. These bytes hold the *offset*: the
+//! milliseconds by which the cell's deadline is later than the deadline in the cell's template (the
+//! metadata that similar cells share).
 
 use triomphe::Arc;
 
@@ -108,7 +109,7 @@ impl PartText {
         }
     }
 
-    /// Returns the memory of the allocation.
+    /// Returns the heap memory of the text, which is zero for an inline text.
     pub(crate) fn weight(&self) -> usize {
         match self {
             Self::Shared { bytes, .. } => weights::allocation(bytes.len()),

@@ -10,8 +10,9 @@ use crate::core::write::cell::{Cell, CellContent, CellName};
 use crate::core::write::incarnation::IncarnationTag;
 
 /// A key's templates (the metadata that similar cells share) in sorted order, each with its use
-/// count. A key may have as many templates as cells, because a cell without room for its deadline
-/// needs a template with that exact deadline.
+/// count. In the worst case, each cell has its own template. A cell normally stores the low bits of
+/// its deadline itself, but a cell with no room for these bits needs a template with its exact
+/// deadline.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Templates(Sequence<(Arc<Cell>, usize)>);
 
@@ -79,7 +80,8 @@ impl Templates {
         self.0.partition_point(|(it, _)| compare(it, cell).is_lt())
     }
 
-    /// Iterates over the tags of the last few templates, beginning with the latest deadline.
+    /// Iterates over the incarnation tags of the 64 templates with the latest deadlines, the latest
+    /// first.
     pub(crate) fn latest_tags(&self) -> impl Iterator<Item = &IncarnationTag> {
         const COUNT: usize = 64;
         let indexes = (0..self.0.len()).rev().take(COUNT);

@@ -1,7 +1,8 @@
-//! The compact form of a key that has one string and nothing else, as nearly every session has.
+//! The compact form of a key that holds only one Redis string, as nearly every web session does.
 //!
-//! Invariant: unpacking gives back exactly the state that was packed. A save or a touch in place
-//! gives the state that the unpacked [`KeyCells`] would have, which a property test checks.
+//! Invariant: unpacking gives back exactly the state that was packed. Applying a SET or a deadline
+//! change directly to the compact form gives the same state as applying it to the unpacked
+//! [`KeyCells`]. A property test checks this.
 
 use std::sync::Arc;
 
@@ -50,9 +51,9 @@ struct StringRecord {
     touch: Option<Box<(SharedId, Timestamp)>>,
 }
 
-/// The compact form of a key that has one Redis string cell and at most that string's TTL override.
-/// The flags lie outside the boxed record, because they would push it into a larger size class of
-/// the allocator.
+/// The compact form of a key that has one Redis string cell and no other cell, except possibly that
+/// string's TTL override. The flags are stored outside the boxed record, because they would push
+/// the record into a larger size class of the allocator.
 #[derive(Debug, Clone)]
 pub(crate) struct LoneString {
     record: Box<StringRecord>,
@@ -150,9 +151,10 @@ impl LoneString {
         }
     }
 
-    /// Applies a SET or a touch without unpacking, with the result of [`KeyCells::apply`]. The
-    /// write must have a deadline, continue this string's incarnation, and be later than the key's
-    /// cells. For any other write, this method returns `None` and changes nothing.
+    /// Applies a SET or a touch without unpacking the key. The effect and the return value are the
+    /// same as for [`KeyCells::apply`]. The write must have a deadline, belong to this string's
+    /// incarnation, and be later than the key's cells. For any other write, this method returns
+    /// `None` and changes nothing.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],
@@ -253,8 +255,8 @@ impl LoneString {
         })
     }
 
-    /// Returns what the key adds to its slot's summary, or `None` unless the string [is a
-    /// session](LoneString::is_session).
+    /// Returns the counts, bytes and hash that the key adds to its slot's summary. Returns `None`
+    /// unless the string is live and has a deadline, and the key has no PUT or DELETE.
     pub(crate) fn summary(&self, key: &Key, cutoff: Timestamp) -> Option<StoreSummary> {
         if !self.is_session() {
             return None;
@@ -304,7 +306,8 @@ impl LoneString {
             .then(|| Content::Expired(self.record.origin.timestamp))
     }
 
-    /// True if the string has a value and a deadline, and its key has no version.
+    /// True if the key has the shape of a typical web session: the string has a deadline and is not
+    /// marked as expired, and the key has no PUT or DELETE.
     fn is_session(&self) -> bool {
         !self.is_rewrite && !self.is_removed && self.deadline() < Timestamp::MAX
     }

@@ -1,7 +1,8 @@
 //! Chooses the write that a Redis SET becomes (ADR 46).
 //!
-//! A session store saves on every page view. As a PUT, such a save would undo a logout that it has
-//! not seen, and erase the session of another site.
+//! A web framework saves its session with a SET on every page view. If that SET were written as a
+//! PUT, it would undo a concurrent logout (a DELETE), and erase the session that another site has
+//! stored under the key.
 
 use crate::core::accounting::weights;
 use crate::core::crdt::KeyCells;
@@ -37,8 +38,8 @@ impl<'a> Save<'a> {
     /// SET.
     pub(crate) fn kind(self, value: &Value, deadline: Option<Timestamp>) -> SaveKind {
         let lead = self.cells.lead(self.now);
-        // A key that has a deadline neither before nor after the save is plain last-writer-wins
-        // data.
+        // If the key has no deadline before or after the SET, a plain last-writer-wins PUT
+        // suffices.
         if deadline.is_none() && lead.is_none_or(|it| it.until == Timestamp::MAX) {
             return SaveKind::Put;
         }
@@ -75,8 +76,8 @@ impl<'a> Save<'a> {
         }
     }
 
-    /// Completes the plan of a [`SaveKind::Cell`], and returns the most bytes that the write adds
-    /// to the store.
+    /// Completes `plan` for a SET that is written as a string cell ([`SaveKind::Cell`]). Returns
+    /// the most bytes that the write adds to the store.
     pub(crate) fn plan(self, value: Value, plan: &mut PatchPlan) -> usize {
         let incarnations = &self.cells.incarnations;
         let leader = incarnations.leader().map(|it| it.cell.name.clone());

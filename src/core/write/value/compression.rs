@@ -1,7 +1,8 @@
 //! Compresses single values with Zstandard (RFC 8878).
 //!
-//! Each thread keeps its two contexts, because a new one costs more than a small value does. They
-//! are only scratch memory: no result depends on an earlier call.
+//! Each thread reuses one compression context and one decompression context, because creating a
+//! context costs more than processing a small value. The contexts are only scratch memory: no
+//! result depends on an earlier call.
 
 use std::cell::RefCell;
 use std::io::Cursor;

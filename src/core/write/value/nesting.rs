@@ -1,7 +1,8 @@
 //! Checks the nesting depth of a well-formed JSON text.
 //!
-//! Most blocks of a text have no escape, and too few brackets to reach the limit. Their brackets
-//! are only counted, in loops that the compiler turns into vector instructions.
+//! The text is scanned in blocks of 64 bytes. Most blocks have no backslash, and too few brackets
+//! to reach the depth limit. The brackets of such a block are only counted, in loops that the
+//! compiler vectorizes.
 
 const BLOCK_BYTES: usize = 64;
 
@@ -24,7 +25,8 @@ struct Scan {
 
 impl Scan {
     /// Advances over a block by only counting its brackets. Returns false, and changes nothing, if
-    /// the block must be [read](Self::read).
+    /// the block has an escape or may exceed `depth_max`. The caller must then [read](Self::read)
+    /// the block byte by byte.
     fn count(&mut self, block: &[u8; BLOCK_BYTES], depth_max: usize) -> bool {
         let mut quotes = [0; BLOCK_BYTES];
         let mut escapes = u8::from(self.escaped);
