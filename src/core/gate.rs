@@ -2,16 +2,16 @@
 //!
 //! A request passes these steps, and may be refused at each:
 //!
-//! 1. The node must be serving, have room, and know the time.
+//! 1. The node must be serving, must not be overloaded, and must have checked its wall clock.
 //! 2. The replica must have the request's dependencies. Otherwise the request waits (`waiting`,
 //!    `parking`). This check gives clients their session guarantees (Terry et al., 1994).
 //! 3. A read goes to the store. A write is checked by the store if it depends on its key's state
 //!    (`checks`, `patch_queues`), reserves its `room`, and gets its ID (`pipeline`).
 //!
 //! Invariants:
-//! - The store gets a write before any request that depends on it, if the caller performs the
-//!   effects in their order, and before it changes the replica again.
-//! - A request whose client has gone gets no write ID.
+//! - The store receives each write before any request that depends on that write. For this, the
+//!   caller must perform the effects in order, before it changes the replica again.
+//! - A write is not carried out if its client has disconnected or stopped waiting.
 //!
 //! The gate holds no values and sends nothing. The caller passes it a [`GateEvent`] with the
 //! [`NodeState`], and then takes each [`GateEffect`] from [`Gate::next_effect`]. Start with
@@ -55,18 +55,20 @@ use crate::core::wire::forward::{PartQuery, Wait};
 /// The limits of a [`Gate`]. Times are in milliseconds.
 #[derive(Debug, Clone)]
 pub struct GateConfig {
-    /// The most requests that may wait for dependencies at once. The same number may also wait for
-    /// the wall time.
+    /// The maximum number of requests that may wait for dependencies at once. The same limit
+    /// applies separately to requests that wait for the node to check its wall clock against its
+    /// peers.
     pub parked_max: usize,
     /// The longest wait for dependencies.
     pub wait_max_ms: u64,
-    /// The wait of a request that states none. `None` selects the short wait: a brief one, only for
-    /// writes that are already on their way (protocol §3).
+    /// How long a request may wait for dependencies if it specifies no limit itself. If `None`,
+    /// such a request waits only briefly, and only for writes that are already in transit (protocol
+    /// §3).
     pub wait_default_ms: Option<u64>,
     /// How far a client's timestamp may be ahead of the wall time.
     pub max_drift_ms: u64,
-    /// The usual time between two [`GateEvent::Tick`]s. A much longer gap is a pause of the
-    /// process.
+    /// The usual time between two [`GateEvent::Tick`]s. A much longer gap means that the process
+    /// was paused.
     pub tick_ms: u64,
     /// Tells which keys are evictable (cache entries). Writes to evictable keys must leave room in
     /// the store for writes to all other keys.
@@ -142,9 +144,9 @@ impl<C: ReplyChannel> Gate<C> {
     /// expect to add `promised_bytes`.
     ///
     /// # Errors
-    /// A refusal, after which the group must wait and try again. A group that wants atomic writes
-    /// (`wants_span`) is refused unless its dependencies are met and the node has no backlog. The
-    /// reason is that incoming writes and checkpoints wait while such a group runs.
+    /// Returns a refusal if the group cannot start yet. A group that wants atomic writes
+    /// (`wants_span`) is also refused if its dependencies are unmet or the node is overloaded. Such
+    /// a group must be able to finish quickly, because it blocks incoming writes and checkpoints.
     pub fn open_group(
         &self,
         request: &GroupRequest,
@@ -196,7 +198,8 @@ impl<C: ReplyChannel> Gate<C> {
         self.waiting.next_deadline(replica)
     }
 
-    /// Returns the number of requests that wait for a dependency or for the wall time.
+    /// Returns the number of requests that wait for a dependency, or for the node to check its wall
+    /// clock.
     pub fn waiting_requests(&self) -> usize {
         self.waiting.len()
     }
@@ -328,8 +331,8 @@ impl<C: ReplyChannel> Gate<C> {
             ..
         } = request;
         node.room = node.room.saturating_sub(1);
-        // A request to open a watch's feed is not counted: lost writes reset the watch, and the
-        // watch's client gets no loss report.
+        // Count the requests that depend on lost writes, except those that open a watch. Lost
+        // writes reset a watch instead of being reported to its client.
         if admission.has_losses() && !matches!(operation, Operation::OpenFeed(_)) {
             self.effects.push(GateEffect::Count(GateMetric::LostWrites));
         }
@@ -375,8 +378,8 @@ impl<C: ReplyChannel> Gate<C> {
         self.effects.push(effect);
     }
 
-    /// Claims room for a write. Returns false if the write adds data, and the disk or the
-    /// memory has no room for it.
+    /// Reserves disk space for a write. Returns false if the write adds data while the disk or the
+    /// process's memory is full.
     fn claim_room(&self, write: &ClientWrite, role: GroupRole, node: &mut NodeState<'_>) -> bool {
         let sizes = write.added_bytes().into_iter();
         let is_refused = self.is_disk_full && sizes.len() > 0 && !role.may_use_reserve();

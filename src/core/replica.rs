@@ -129,7 +129,7 @@ pub struct ReplicaConfig {
     pub buffer: BufferLimits,
 }
 
-/// The settings of the node around a [`Replica`]. By default, the node has no data directory.
+/// The node-level settings that affect a [`Replica`]. By default, the node has no data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaOptions {
     /// The time between ticks. It is halved while the replica is starting.
@@ -141,8 +141,8 @@ pub struct ReplicaOptions {
     /// The most keys, tombstones and cells that one page of a full repair should remove from the
     /// store. A page that might remove more is cut to fewer slots.
     pub page_removals_max: u64,
-    /// The level (the set of write kinds in use) that the replica takes as soon as the members
-    /// allow it.
+    /// The configured level (set of write kinds in use). The replica raises its level to this one
+    /// as soon as the members' protocol versions allow it.
     pub level: Level,
     /// True if the replica may start a new cluster, which enables all write kinds (the highest
     /// level) automatically. If false, the replica counts as part of an existing cluster.
@@ -167,7 +167,9 @@ impl Default for ReplicaOptions {
 struct Maintenance {
     /// Values whose deadline is at most this time can be removed.
     expire_upto: Timestamp,
-    /// The rule for removing values with later deadlines, if no majority has checked the time.
+    /// A rule that selects further expired values to remove, with deadlines after `expire_upto`. It
+    /// is `Some` only while `expire_upto` lags because no majority of the members has confirmed the
+    /// time.
     presumed_expiry: Option<PresumedExpiry>,
     /// The writers that may still write, or whose last write is recent. The store must remember the
     /// latest tombstone that it has collected for each of them.
@@ -182,7 +184,7 @@ struct Maintenance {
     have_losses_changed: bool,
     /// Tombstones at or below this timestamp can be collected.
     collect_upto: Timestamp,
-    /// Whether the tombstones of DELETEs are exempt from `collect_upto`.
+    /// Whether the tombstones of DELETEs must be kept even at or below `collect_upto`.
     delete_retention: DeleteRetention,
     /// The slots that this node no longer owns and can drop, because their new owners have the
     /// data.
@@ -381,8 +383,8 @@ impl Replica {
             let closed = self.possibly_closed_upto(now);
             self.merging
                 .inspect_heartbeat(&self.peers, &self.slots, &heartbeat, closed);
-            // Only a TTL change can keep a key alive that another replica has collected. The
-            // cluster makes no such writes below `Level::Incarnations`.
+            // A returning replica can hold a key that the others have expired and collected only if
+            // the key's TTL was extended. TTL changes exist only from `Level::Incarnations` on.
             if self.level() >= Level::Incarnations {
                 self.merging.inspect_return(&self.slots, &heartbeat, closed);
             }
@@ -415,10 +417,12 @@ impl Replica {
         }
     }
 
-    /// Like [`Replica::raise_level`], for a client's write that needs `level`.
+    /// Raises the level to at least `level`, because a client's write needs it. Unlike
+    /// [`Replica::raise_level`], this first applies any automatic rise that is due, as in a new
+    /// cluster.
     ///
     /// # Errors
-    /// Those of [`Replica::raise_level`].
+    /// Returns the members that block the rise, as [`Replica::raise_level`] does.
     pub(in crate::core) fn raise_level_for_write(
         &mut self,
         level: Level,
@@ -438,8 +442,8 @@ impl Replica {
     /// Raises the level to at least `level`.
     ///
     /// # Errors
-    /// The members that block the rise, including those that are away: this node has no link to
-    /// them in a protocol version that supports `level`.
+    /// Returns the members that block the rise. A member blocks it, even while away, if this node
+    /// has no link to that member in a protocol version that supports `level`.
     fn raise_level(&mut self, level: Level) -> Result<(), Vec<Member>> {
         self.levels.raise(&self.peers, level)
     }
@@ -496,8 +500,9 @@ impl Replica {
     /// Without this credit, a transaction that moves data to another key could not finish in a full
     /// store.
     pub(in crate::core) fn credit_span(&mut self, weight: usize) {
-        // A factor above 1 allows a few small extra writes for each removed field or member. The
-        // size limit on a transaction's writes bounds the total credit.
+        // The credit is a multiple of the removed bytes, so that each removal also pays for a few
+        // small extra writes. The total credit is bounded, because a transaction's writes have a
+        // size limit.
         const FACTOR: u64 = 8;
         if self.span_ceiling_ms.is_some() {
             self.span_credit += FACTOR * weight as u64;
@@ -523,8 +528,8 @@ impl Replica {
         self.memory_pressure >= MemoryPressure::RefuseValues
     }
 
-    /// Claims room for a client's values of these sizes. Returns false if the memory or the disk
-    /// has no room.
+    /// Reserves disk space for a client's values, whose sizes in bytes are `sizes`. Returns false
+    /// if the disk or the process's memory has no room for the values.
     pub(in crate::core) fn claim_room(
         &mut self,
         sizes: impl ExactSizeIterator<Item = usize>,
@@ -554,7 +559,8 @@ impl Replica {
         self.disk.as_mut().is_some_and(PersistSchedule::mark_dirty)
     }
 
-    /// Like [`Replica::mark_dirty`], for a write of this node.
+    /// Like [`Replica::mark_dirty`], but also counts one write of this node towards the next group
+    /// commit.
     pub(in crate::core) fn mark_written(&mut self) -> bool {
         self.disk
             .as_mut()
@@ -599,8 +605,9 @@ impl Replica {
         (wall.support != TimeSupport::Pending).then(|| self.time.pin(time, now))
     }
 
-    /// Returns the writes that only a long repair will bring to a shard's nearest owners. The
-    /// session that all callers of this node share should not wait for these writes.
+    /// Returns the writes that a shard's nearest owners lack, and will get only through a long
+    /// repair. The node session, which all of this node's callers share, should not wait for these
+    /// writes.
     ///
     /// `outsiders` are the members outside this node's site. They count as owners of a shard only
     /// if no other owner is as near.
@@ -628,8 +635,9 @@ impl Replica {
         let have_losses_changed = self
             .data_losses
             .review(&self.peers, &self.slots, now, wall.ms);
-        // A repair page names the old entries of a vector clock only by an ID. The cache must
-        // therefore keep those entries for as long as the page's request is in flight.
+        // A repair page replaces the old entries of a vector clock by an ID, which `stable_clocks`
+        // resolves. Keep the cached entries for as long as a repair request that may need them is
+        // in flight.
         let oldest_request = self.requests.oldest_sent_at();
         self.stable_clocks.prune(oldest_request.unwrap_or(now));
         self.backlogs.tick(&self.peers, &self.slots, now);
@@ -699,8 +707,8 @@ impl Replica {
     }
 
     fn digest_due(&mut self, now: Millis, wall_ms: u64) -> Option<(DigestScope, SlotSet)> {
-        // Digests may rightly differ while slots are being copied, or while the owners are still
-        // reconciling old data that has returned.
+        // Skip the digest while slots are being copied, or while the owners are reconciling old
+        // data that a returning member has brought. The replicas are expected to differ then.
         if self.merging.pending().is_some() || !self.slots.uncopied().is_empty() {
             self.digests.discard_own_digest();
             return None;

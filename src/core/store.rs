@@ -11,14 +11,14 @@
 //! slots that have no recent writes. Slots are copied on write, which makes snapshots cheap.
 //!
 //! The store shares its thread with all other actors. Work that grows with the store, such as
-//! expiry, therefore runs in *steps*, each of which stops at the budget of the [`WorkMeter`]. The
-//! caller begins a step on the meter, and calls again if the step has spent its budget.
+//! expiry, therefore runs in *steps*. The [`WorkMeter`] counts the work, and each step stops at a
+//! fixed work budget. The caller starts each step, and starts another if the budget ran out.
 //!
 //! The store does not check causal dependencies and performs no I/O. The replica decides which
 //! writes may be applied, and the caller writes the [`StoreChanges`] to disk.
 //!
-//! Start with this file, which has all methods of [`Store`]. Each of its modules imports only
-//! earlier ones from this list, and the types of this file:
+//! Start with this file, which has all methods of [`Store`]. The child modules are listed below.
+//! Each imports only the types of this file and the modules before it in the list.
 //!
 //! 1. `layout`: the data structures, and the lookups in them.
 //! 2. `reads`: snapshot reads, exports and the queries of the Redis port.
@@ -165,8 +165,9 @@ impl Store {
         }
     }
 
-    /// Ages the cache of unpacked keys, and lets that cache use a fraction of the store's
-    /// `free_bytes`. Returns true if some keys are due for [`Store::pack_busy_keys`].
+    /// Does the periodic upkeep of the cache that keeps recently changed keys unpacked: ages its
+    /// entries, and limits it to a fraction of the store's `free_bytes`. Returns true if some keys
+    /// must leave the cache, by a call of [`Store::pack_busy_keys`].
     pub fn tick_busy_keys(&mut self, free_bytes: u64) -> bool {
         self.keyspace.tick_busy_keys(free_bytes)
     }
@@ -195,17 +196,18 @@ impl Store {
         planning::check_write(self.contents(), write, context, now)
     }
 
-    /// Checks a patch against the key's state, and returns what the replica needs to write it.
+    /// Checks a patch against the key's state, and returns the plan from which the replica builds
+    /// the write.
     ///
     /// # Errors
-    /// [`PatchError`] if the key does not take the patch.
+    /// [`PatchError`] if the patch cannot be applied to the key's current value.
     pub fn plan_patch(&self, key: &Key, query: PatchQuery) -> Result<PatchPlan, PatchError> {
         let cells = self.contents().cells_or_none(key);
         Ok(crdt::Planner::new(key, &cells, query).plan()?.0)
     }
 
-    /// Applies a write that a client has made at this replica. `decided` is the outcome for the
-    /// client, if the earlier check of the write has determined the outcome. Otherwise the outcome
+    /// Applies a write that a client has made at this replica. If `decided` is `Some`, an earlier
+    /// check of the write has already determined the outcome to report. Otherwise the outcome
     /// depends on whether the key had a value at `now`.
     pub fn apply_local(
         &mut self,
@@ -294,8 +296,9 @@ impl Store {
     /// version and cell that the peer once applied but no longer stores. The caller must first
     /// [adapt](RepairPage::adapt) the page to this replica's clock.
     ///
-    /// Returns the evictable keys that were removed because one replica had missed a write below
-    /// that replica's GC horizon. Such a write could otherwise bring back a deleted value.
+    /// Returns the evictable keys that were dropped because one of the two replicas had missed a
+    /// write below its own GC horizon. The tombstone that supersedes such a write may already be
+    /// collected, so the write could bring back a deleted value.
     pub fn apply_page(&mut self, page: RepairPage) -> Vec<LateEviction> {
         self.conflicts.inspect_page(self.keyspace.contents(), &page);
         page::apply(&mut self.keyspace, page)
@@ -307,7 +310,7 @@ impl Store {
         self.keyspace.release(slots)
     }
 
-    /// Returns a hash of the values and cells in `slots`, without those whose deadline is before
+    /// Returns a hash of the values and cells in `slots`, omitting those that expire before
     /// `cutoff`. The store maintains this hash for one cutoff. For any other cutoff, the call takes
     /// time in proportion to the number of expiring values.
     pub fn digest(&self, slots: &SlotSet, cutoff: Timestamp) -> u64 {
@@ -385,8 +388,8 @@ impl Store {
         self.keyspace.declare_assigned(prefixes);
     }
 
-    /// Declares the evictable keys, and sizes the cache of merged values. Returns the cache's
-    /// limit. A store is configured at most once.
+    /// Sets the prefixes of the evictable keys, and sizes the cache of merged values. Returns that
+    /// cache's limit in bytes. Call this at most once.
     pub fn configure(&mut self, evictable: KeyPrefixes, limits: StoreLimits) -> usize {
         self.keyspace.declare_evictable(evictable, limits.bytes);
         let mut cache = self.contents().merge_cache.borrow_mut();
@@ -436,16 +439,17 @@ impl Store {
         }
     }
 
-    /// Drops the record of garbage-collected tombstones for all writers except `recent_writers`.
-    /// The other writers have ended. A repair assumes that any of their writes may have been a
-    /// collected tombstone, so the repair needs no record for those writers.
+    /// Forgets the timestamp of the latest garbage-collected tombstone of every writer that is not
+    /// in `recent_writers`. Those writers have stopped writing. A repair does not need their
+    /// timestamps, because it assumes that any missed write of theirs may have been a delete.
     pub fn retain_collected(&mut self, recent_writers: &BTreeSet<Writer>) {
         self.keyspace.retain_collected(recent_writers);
     }
 
-    /// Frees the dependency list of each version up to `gc_horizon`, if all of that version's
-    /// dependencies are at or below the `stable` watermark. One timestamp, the `base`, replaces
-    /// each list. A call stops when the work budget is spent, and the next call continues.
+    /// Frees dependency lists that are no longer needed. A list is freed if its version is at or
+    /// below `gc_horizon` and all its entries are at or below the `stable` watermark. A single
+    /// timestamp, the `base`, replaces the list. A call stops when the work budget is spent, and
+    /// the next call continues.
     pub fn prune_dependencies(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
         self.pruning.advance(&mut self.keyspace, gc_horizon, stable);
     }
@@ -504,8 +508,9 @@ impl Store {
         self.keyspace.take_changes()
     }
 
-    /// Makes the next batch of changes compact the log as far as `usage` allows, instead of at the
-    /// pace of the writes. Returns true if that batch has slots to rewrite.
+    /// Plans extra log compaction for the next batch of changes, within the free disk space that
+    /// `usage` reports. Normally compaction only keeps pace with the writes. Returns true if the
+    /// plan has any slots to rewrite.
     pub fn plan_compaction(&mut self, usage: &LogUsage) -> bool {
         self.keyspace.plan_compaction(usage)
     }

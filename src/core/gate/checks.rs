@@ -1,9 +1,9 @@
 //! Detects that a key has changed while the store was checking a write to it (ADR 8).
 //!
-//! The store answers a check some messages later. Writes that were sent to the store after the
-//! check come before the checked write, and the check has not seen them.
+//! The check is asynchronous. Other writes to the key may be sent to the store before the result
+//! comes back. They are applied before the checked write, although the check has not seen them.
 //!
-//! Invariant: a key has an entry exactly while one of its checks is open.
+//! Invariant: a key has an entry if and only if a check of that key is in progress.
 
 use super::key_map::KeyMap;
 use crate::core::id::Key;

@@ -42,7 +42,7 @@ pub enum GateEvent<C> {
     MapChanged,
     /// The node has been removed, or is stopping.
     Closed,
-    /// The disk is full (true), or has room.
+    /// Reports whether the disk is full.
     DiskFull(bool),
     /// The store has reported how much room it has.
     StoreRoom(RoomReport),
@@ -107,7 +107,7 @@ pub struct PendingWrite<C> {
     pub write: ClientWrite,
     /// The client's causal metadata, without lost writes.
     pub metadata: Metadata,
-    /// The channel for the response. Its `now` is the time of the write's latest check.
+    /// The channel for the response. It also records the time at which the write was last checked.
     pub reply: ReplyTo<C>,
 }
 
@@ -140,8 +140,8 @@ pub struct Commit<C> {
     pub reply: ReplyTo<C>,
     /// The metadata of the request.
     pub sent: Metadata,
-    /// The patch of the request, if it had one. The write of an increment holds only the running
-    /// total, from which the amount cannot be told.
+    /// The patch of the request, if it had one. It is kept because the write of an increment holds
+    /// only the new running total, and not the amount that was added.
     pub patch: Option<Arc<Patch>>,
 }
 

@@ -1,6 +1,6 @@
-//! A map for the keys that have a write in progress.
+//! A hash map for the state of the keys that have a write in progress.
 //!
-//! Like the store's tables, it has a fixed hash function, so every run has the same order.
+//! Like the store's tables, it has a fixed hash function, so its iteration order is deterministic.
 
 use hashbrown::HashTable;
 

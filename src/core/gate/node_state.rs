@@ -1,4 +1,4 @@
-//! The state of the node around the gate, at the time of one event.
+//! The node state that the caller lends to the gate while the gate handles one event.
 
 use crate::core::Millis;
 use crate::core::clock::wall_time::WallTime;

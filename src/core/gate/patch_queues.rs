@@ -1,13 +1,14 @@
 //! Serializes a node's patches of each key: a patch has the key's *turn* from its check until its
 //! write, and later patches wait in a queue (protocol §22).
 //!
-//! A patch first has the store check its key, and then builds on the result. Two increments that
-//! were checked together would both build on the same total, and one would be lost. Repeating the
-//! check, as a conditional write does, would cost a hot key one check for each waiting patch.
+//! A patch is a read-modify-write: the store first checks the key, and the patch then builds on the
+//! result. Two increments that were checked together would both build on the same total, and one
+//! would be lost. Retrying on conflict, as conditional writes do, would make a hot key repeat the
+//! check of every waiting patch.
 //!
-//! Increments that continue one total can share a check, because each follows from the one before.
-//! Only those that already waited when the check began may do so: a later one may depend on writes
-//! that the check has not seen.
+//! Consecutive increments of one running total can share a check, because each new total follows
+//! from the previous one. Only the increments that were already queued when the check began may
+//! share it. A later increment may depend on writes that the check has not seen.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,7 @@
 //! Takes admitted writes to their write IDs, and passes the writes of peers on to the store.
 //!
-//! A plain PUT goes straight to `commit`, which is the place to start. That checks the client's
-//! clock skew, claims room in the store, assigns the write ID, and emits the effect.
+//! Start reading at `commit`, to which a plain PUT goes directly. That function checks the client's
+//! clock skew, reserves room in the store, assigns the write ID, and emits the effect.
 //!
 //! Most other writes depend on their key's state, so the store checks them first and returns a plan
 //! (ADR 8). This is optimistic concurrency control: the check is repeated if the key has changed
@@ -60,8 +60,9 @@ impl<C> WriteContext<'_, '_, C> {
         (ahead_ms > max_drift_ms).then_some(ClientRefusal::ClockSkew { ahead_ms })
     }
 
-    /// Has the replica give a write its ID and its dependencies. Returns the reply channel instead
-    /// if the node has no writer, because it owns no shard.
+    /// Turns a pending write into a new version with a write ID and dependencies. Fails if the node
+    /// does not own the key's shard, and then returns the reply channel so that the caller can
+    /// refuse the request.
     fn assign_id(
         &mut self,
         pending: PendingWrite<C>,

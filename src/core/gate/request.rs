@@ -29,7 +29,7 @@ pub struct GateRequest<C> {
     pub operation: Operation,
     /// The client's causal metadata: the writes that the request depends on.
     pub metadata: Metadata,
-    /// The wait for missing dependencies. `None` selects the server's default.
+    /// How long the request may wait for missing dependencies. `None` selects the server's default.
     pub wait: Option<Wait>,
     /// Receives the response.
     pub reply: ReplyTo<C>,
@@ -45,16 +45,17 @@ pub struct GroupRequest {
     /// True if the transaction's writes should be stored and replicated atomically. False if they
     /// are made one by one.
     pub wants_span: bool,
-    /// True if the previous run of this script or client kept its atomic write batch (span) open
-    /// for a long time. This run must then wait during the cooldown that follows any long-running
-    /// span (protocol §29).
+    /// True if this script, or this client's previous transaction, last held its atomic write batch
+    /// (span) open for a long time. After any such long span, the node has a cooldown period in
+    /// which it refuses to start another span for a request with this flag (protocol §29).
     pub was_long: bool,
     /// False for a transaction or script that only reads.
     pub may_write: bool,
     /// True if the transaction or script may write evictable keys.
     pub writes_cache: bool,
-    /// The number of commands that wait for the keys of this transaction or script. Those commands
-    /// run one by one, but can share a checkpoint.
+    /// The number of commands that are queued for the keys of this transaction or script. Those
+    /// commands run one by one, but their writes can go to disk in a single checkpoint (group
+    /// commit).
     pub followers: usize,
 }
 
@@ -98,7 +99,7 @@ pub enum Operation {
     },
     /// Runs a Redis query on a key, and returns the query's result instead of the key's value.
     Query(Key, Arc<KeyQuery>),
-    /// Reads this replica's part of a snapshot. If the replica owns another shard range than the
+    /// Reads this shard's part of a snapshot. If the replica does not own the shard range that the
     /// query names, the request is refused with [`ClientRefusal::Moved`].
     ReadPart(Box<PartQuery>),
     /// Opens a feed of the changes in this replica's shard. The request's metadata must include the

@@ -1,16 +1,17 @@
-//! Reserves room in the store for each write, from its write ID until the store has applied it.
+//! Reserves space in the store for each write, from the moment the write gets its ID until the
+//! store has applied it.
 //!
-//! The store reports its free bytes some messages later. Without reservations, all writes that are
-//! admitted meanwhile would count on the same room.
+//! The store reports its free bytes asynchronously. If no space were reserved, all writes that are
+//! admitted between two reports would count on the same free bytes.
 //!
 //! Invariant: a write is made only while the reservations are below the free bytes. The writes of
 //! this node's clients therefore take the store beyond its limit by one write at most. The write of
 //! an evictable key must fit as a whole if it would take more than half of the cache.
 //!
-//! There are exceptions. A write that does not enlarge its key is made even without room. A touch
-//! may use a reserve beyond the limit. So may a *group*, such as a Redis transaction or script,
-//! whose room was checked before its first write. Beyond the reserve, the atomic span of such
-//! groups can add in proportion to what it has removed.
+//! There are exceptions. A write that does not enlarge its key is accepted even by a full store. A
+//! TTL change may use a reserve beyond the store's limit. A Redis transaction or script (a *group*)
+//! may use that reserve too, because its space was checked before its first write. Once the reserve
+//! is used up, a running group can still add data in proportion to the data that it has removed.
 
 use crate::core::id::Key;
 use crate::core::request::ClientRefusal;
@@ -42,7 +43,7 @@ pub struct GroupRoom {
 }
 
 impl GroupRoom {
-    /// The room of a node whose disk or memory is full.
+    /// No free capacity at all. This is the result for a node whose disk or memory is full.
     pub(super) const NONE: Self = Self {
         free: 0,
         with_reserve: 0,
@@ -84,13 +85,13 @@ impl SpaceReservations {
         } else if free.evictable == 0 && free.can_evict {
             Some(ClientRefusal::Evicting)
         } else {
-            // Any free byte suffices: an entry may be larger than the room above the eviction
-            // threshold, and then displaces other entries.
+            // Accept the write if even one byte is free. The new entry may be larger than the free
+            // space, and eviction then removes other entries to make room.
             self.refusal_within(free.evictable, 1)
         }
     }
 
-    /// Like [`Self::refusal`], for a write that only changes a TTL. If the store is full, takes
+    /// Like [`Self::refusal`], but for a write that only changes a TTL. If the store is full, takes
     /// `bytes` from the reserve beyond the store's limit.
     pub(super) fn admit_touch(&mut self, bytes: u64) -> Option<ClientRefusal> {
         let refusal = self.refusal_within(self.free_bytes.lasting, 1)?;

@@ -22,7 +22,8 @@ struct ParkedRequest<C> {
 }
 
 impl<C> ParkedRequest<C> {
-    /// Returns the request, with the part of its wait that is left.
+    /// Returns the request, with its wait limit reduced to the time that remains until the
+    /// deadline.
     fn resume(mut self, now: Millis) -> GateRequest<C> {
         let remaining_ms = self.deadline.saturating_sub(now);
         self.request.wait = self.request.wait.map(|wait| wait.with_limit(remaining_ms));
@@ -101,9 +102,9 @@ impl<C: ReplyChannel> ParkedRequests<C> {
 
     /// Holds a request until the wall time is known, unless too many are already waiting.
     ///
-    /// Refuses at once a request that may not wait and needs a repair first. The request's sender,
-    /// such as a peer that tries each owner in turn, would otherwise wait only to get the same
-    /// refusal.
+    /// A request is refused at once if it may not wait for dependencies and lacks one that is not
+    /// already in transit. Its sender, such as a peer that tries each owner in turn, would
+    /// otherwise wait only to get the same refusal.
     pub(super) fn await_time(
         &mut self,
         request: GateRequest<C>,

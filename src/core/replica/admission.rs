@@ -4,12 +4,13 @@
 //! dependencies in the requested slots (protocol §2). If the replica lacks a dependency but has
 //! stopped waiting for it, the response reports that dependency as lost (protocol §7).
 //!
-//! An entry of the metadata stands for all writes of its writer up to its timestamp, in any slot.
-//! If only some of them are lost, the client must still see the others.
+//! A client's metadata holds a vector clock. Each entry stands for all writes of one writer up to a
+//! timestamp, in any slot. If only some of those writes are lost, the client must still see the
+//! others.
 //!
-//! An entry normally leaves the metadata once it is stable, and the timestamp `base` replaces it.
-//! No loss can be reported for it after that. A stable entry is therefore *in doubt*, and stays, if
-//! some replica may yet turn out to lack its write.
+//! An entry is normally removed from the metadata once it is stable, and a single timestamp,
+//! `base`, replaces it. After that, a loss of the entry's writes cannot be reported. A stable entry
+//! is therefore kept (it is *in doubt*) if some replica may yet turn out to lack its write.
 //!
 //! Checking a client's own dependencies gives the session guarantees of Terry et al. (1994).
 //!
@@ -40,15 +41,17 @@ use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::wire::forward::LossReport;
 use crate::core::write::{Dependencies, Version};
 
-/// The most entries that a client's metadata keeps although they are stable, because their writes
-/// may yet prove lost. The newest ones stay. This number fits into a cookie.
+/// The maximum number of stable entries that are kept in a client's metadata so that a loss of
+/// their writes can still be reported. The newest entries are kept. With this limit, the metadata
+/// fits into a cookie.
 const DOUBTS_MAX: usize = 16;
 /// A stable entry whose write may yet prove lost stays in a client's metadata for at most ten days,
 /// the lifetime of a cookie.
 const DOUBT_MAX_MS: u64 = 10 * 86_400_000;
 
-/// The event that a parked request waits for. With `Some(writer)`, it waits for that writer's write
-/// with this timestamp. With `None`, it waits until the replica's watermark reaches the timestamp.
+/// The event that a parked request waits for. If the first field names a writer, the request waits
+/// for that writer's write with this timestamp. If the field is `None`, the request waits until the
+/// replica's watermark reaches the timestamp.
 pub type AwaitedWrite = (Option<Writer>, Timestamp);
 
 /// The reason why a replica cannot serve a request now. Nothing was applied.
@@ -70,9 +73,9 @@ pub struct Admission {
     /// The part of `stable` that also holds for absent members: those that the cluster has stopped
     /// waiting for, but that may return.
     pub shared: Arc<Watermark>,
-    /// The entries that must stay in the client's metadata although they are stable, so that a loss
-    /// can still be reported. They are ended writers' writes that this replica cannot confirm, and
-    /// placeholders for the writes that another shard has lost up to the client's `base`.
+    /// The stable entries that must stay in the client's metadata, so that a loss can still be
+    /// reported. There are two kinds: writes of ended writers that this replica cannot confirm, and
+    /// placeholders that mark a shard which has lost data up to the client's `base` timestamp.
     pub unchecked: Clock,
     /// The writes in the request's metadata that are lost: the replica lacks them and no longer
     /// waits for them.
@@ -263,9 +266,10 @@ impl<'a> DependencyCheck<'a> {
         is_held.then_some(admission).ok_or(AdmitError::NotOwner)
     }
 
-    /// Adds a placeholder to `entries` for each shard that has lost the writes up to the client's
-    /// `base` timestamp. The response may raise `base`, which would otherwise hide that loss. No
-    /// vector clock covers a placeholder, so the shard's owners report it as lost.
+    /// Adds a placeholder entry to `entries` for each shard that has lost its writes up to the
+    /// client's `base` timestamp. The response may raise `base`, which would otherwise hide that
+    /// loss. A placeholder names a writer that does not exist, so the shard's owners will report
+    /// the entry as lost.
     fn add_placeholders(&self, base: Timestamp, entries: &mut Clock) {
         for range in self.peers.emptied_since(base) {
             let writer = Writer {
@@ -391,8 +395,9 @@ impl<'a> DependencyCheck<'a> {
     /// True if a request need not wait for this write: the replica has applied it, or has stopped
     /// waiting for it and may remove the write's entry from the client's metadata.
     ///
-    /// A metadata entry stands for all earlier writes of its writer too. The entry may be removed
-    /// only once all owners have those of the writes that survive, which the GC horizon proves.
+    /// A metadata entry stands for all earlier writes of its writer too. The entry may therefore be
+    /// removed only once all owners have every one of those writes that is not lost. This holds
+    /// once the GC horizon has passed those writes.
     fn is_write_met(&self, range_state: &RangeState, id: &WriteId) -> bool {
         let applied = range_state.coverage.clock.get(&id.writer);
         if id.timestamp <= applied {

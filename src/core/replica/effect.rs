@@ -93,9 +93,10 @@ pub enum ReplicaEffect<R: Replies> {
     /// Has the store write a checkpoint like `Persist`, but sync the log afterwards in the
     /// background. `SyncEnded` must follow that sync.
     PersistThenSync(ReplicaCheckpoint),
-    /// Tells the membership and the links that the disk hangs (true), or responds again.
+    /// Tells the membership actor and the peer links whether the disk is hung.
     AnnounceDiskHung(bool),
-    /// Tells the membership that the bootstrap has ended (true), or has begun again.
+    /// Tells the membership actor whether the node's bootstrap is complete. False means that the
+    /// bootstrap has begun again.
     AnnounceBootstrapped(bool),
     /// Has the membership activate a shard map, because all members that are up have copied the
     /// slots that the map assigns to them.
@@ -127,7 +128,8 @@ pub enum GateNotice {
     Tick,
     /// The deadline of a waiting request may have passed.
     TimePassed,
-    /// A peer has reported its wall clock, which may end the requests' wait for a trusted time.
+    /// A peer has reported its wall clock. Requests that wait for this node to check its own clock
+    /// may be able to proceed.
     ClockReported,
     /// Another shard map has become active.
     MapChanged,
@@ -142,7 +144,7 @@ pub enum Observation {
     Ticked(Box<TickReport>),
     /// The node has rejoined under a new generation (run ID), without restarting.
     Rejoined,
-    /// The node has caught up with all members within reach.
+    /// For the first time since its start, the node has the writes of all reachable members.
     CaughtUp,
     /// The cluster's level (set of write kinds in use) has risen to this value.
     LevelRose(Level),
@@ -177,7 +179,8 @@ pub struct TickReport {
     /// True if the replica has just finished comparing its data with the other owners, after old
     /// data returned to the cluster.
     pub has_merged: bool,
-    /// How far the hybrid logical clock is ahead of the wall time; `None` within the allowed drift.
+    /// How far the hybrid logical clock is ahead of the wall time; `None` if the lead is within the
+    /// allowed drift.
     pub timestamps_ahead_ms: Option<u64>,
     /// The timestamp up to which the store may collect tombstones.
     pub gc_horizon: Timestamp,

@@ -41,7 +41,8 @@ pub trait Replies {
 /// An input of the replica.
 #[derive(Debug)]
 pub enum ReplicaEvent<R: Replies> {
-    /// The node has started, or the delay of the last `ScheduleTick` has passed.
+    /// Starts the periodic work. Sent when the node starts, and whenever the timer of a
+    /// `ScheduleTick` effect fires.
     Tick,
     /// The members, their liveness, the shard maps or this node's generation have changed.
     MembershipChanged(Box<MembershipSnapshot>),
@@ -76,7 +77,8 @@ pub enum ReplicaEvent<R: Replies> {
     /// Clients' writes have raised the level, and the gate has passed those writes on. The replica
     /// must still persist and announce the new level.
     LevelRaised,
-    /// An operator has dismissed the reports of losses. With a disk, a checkpoint always follows.
+    /// An operator has dismissed the reports of losses. If the node has a data directory, it then
+    /// always writes a checkpoint.
     LossesDismissed,
     /// An export asks for all owned keys. The reply channel is dropped without an answer if the
     /// node is not serving, or if a repair may have left the node's slots inconsistent with each
@@ -84,31 +86,32 @@ pub enum ReplicaEvent<R: Replies> {
     ExportRequested(R::Export),
     /// A tool asks for a summary of the data.
     SummaryRequested(R::Summary),
-    /// The events that were queued before a `RequestCheckpoint` are done, so the checkpoint may
-    /// begin.
+    /// The events that were queued before a `RequestCheckpoint` effect have been handled, so the
+    /// checkpoint may begin.
     CheckpointTick,
     /// The timer for periodic syncs of the log has fired.
     SyncTick,
     /// The delayed checkpoint is due: the timer of a `GatherChanges` effect has fired, or a peer
     /// waits for its pushes to be acknowledged.
     GatheringEnded,
-    /// The checkpoint of a `Persist` is on the disk.
+    /// The checkpoint that a `Persist` effect requested has been written to disk.
     Persisted(WrittenCheckpoint),
-    /// The sync of a `PersistThenSync` has ended.
+    /// The background sync that a `PersistThenSync` effect requested has ended.
     SyncEnded {
         /// False if the disk has deferred the sync, or has failed.
         is_durable: bool,
     },
-    /// The store has answered a `ComputeDigest`.
+    /// The store has computed the hash of its values that a `ComputeDigest` effect requested.
     DigestComputed(Digest),
     /// The store has this many keys, tombstones and cells in the owned slots.
     StoreCounted(u64),
-    /// The tombstones have used up their budget (true), or are within it again.
+    /// Reports whether the store's tombstones have used up their budget.
     TombstonesFull(bool),
     /// The process's resident memory has been measured, and results in this level of memory
     /// pressure.
     MemoryMeasured(MemoryPressure),
-    /// The gate has handled the notice of a `NotifyGate`.
+    /// The gate has handled the notice from a `NotifyGate` effect, so the interrupted work can
+    /// resume.
     GateNotified(Continuation<R>),
 }
 

@@ -1,5 +1,5 @@
-//! The facts from which a node judges its fitness to be a *home*: the node that runs the Redis
-//! commands of its site (protocol §27).
+//! The health indicators from which a node decides whether it can be a *home*, which is the node
+//! that runs the Redis commands of its site (protocol §27).
 
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
@@ -10,12 +10,12 @@ use crate::core::id::timestamp::Timestamp;
 pub struct ReplicaHealth {
     /// The node's own wall time.
     pub wall_ms: u64,
-    /// True once the node has caught up since its start.
+    /// True once the node has fetched the writes that it lacked at its start.
     pub has_caught_up: bool,
-    /// True if the node has peers, but no steady link to any of them.
+    /// True if the node has peers, but no established, steady connection to any of them.
     pub is_isolated: bool,
-    /// The replica's lag: it has all writes that its peers had reported this long ago. `None`
-    /// stands for over five seconds.
+    /// The replica's lag: it has all writes that its peers had reported this long ago. `None` means
+    /// that the lag is over five seconds.
     pub lag_ms: Option<Millis>,
     /// The time that the checkpoint in progress has taken so far. It is zero while even a healthy
     /// disk could still be writing a checkpoint of that size.

@@ -1,6 +1,7 @@
-//! Whether the node is starting, serving, removed or stopping.
+//! Tracks whether the node is starting, serving, removed or stopping.
 //!
-//! Invariant: a node that is stopping never serves again. A removed one may.
+//! Invariant: a node that is stopping never serves again. A node that was removed from the cluster
+//! may serve again.
 
 use crate::core::wire::ServingStatus;
 

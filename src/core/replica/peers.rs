@@ -1,7 +1,8 @@
 //! The replica's knowledge of the other members: who they are, which of them are up, the state of
 //! their links, and their latest reports.
 //!
-//! Invariant: a report counts only while its sender is a member in the generation that sent it.
+//! Invariant: a peer's report is used only while the peer is a member and has not started a new
+//! generation since sending the report.
 //!
 //! This folder only records evidence; `core::membership` decides who is a member and who is up.
 //! Each heartbeat carries a *report*: the sender's vector clocks, watermarks and closed timestamp.
@@ -60,7 +61,7 @@ impl Peers {
         }
     }
 
-    /// Continues from the stable watermark of a checkpoint.
+    /// Restores the stable watermark from a checkpoint, after a restart.
     pub(super) fn resume(&mut self, stable: &Watermark) {
         self.stability = StabilityTracker::resumed(stable.clone());
     }
@@ -231,8 +232,8 @@ impl Peers {
         self.stability.peer(peer, &self.cluster)
     }
 
-    /// Returns the reports of `peer` if its last heartbeat is recent. A slow link allows a longer
-    /// silence.
+    /// Returns the reports of `peer` if its last heartbeat is recent. On a slow link, an older
+    /// heartbeat still counts as recent.
     pub(super) fn reachable_peer(&self, peer: Member, now: Millis) -> Option<&PeerReports> {
         let silence_ms = self.silence_ms.max(self.link(peer).silence_ms);
         let reports = self.reports(peer);

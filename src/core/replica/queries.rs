@@ -198,7 +198,8 @@ impl Replica {
         self.lifecycle.status(self.is_bootstrapped())
     }
 
-    /// Returns whether the node has caught up since its start, as of the last tick.
+    /// Returns whether the node has fetched the writes that it lacked at its start, as of the last
+    /// tick.
     pub fn catch_up_status(&self) -> &CatchUpStatus {
         self.catch_up.status()
     }
@@ -251,8 +252,8 @@ impl Replica {
         !self.garbage.is_over_budget()
     }
 
-    /// True if the level (the set of write kinds in use) has risen, and neither the disk nor the
-    /// peers have been told.
+    /// True if the level (the set of write kinds in use) has risen, and the replica has not yet
+    /// begun to persist and announce the new level.
     pub(in crate::core) fn has_unpublished_level(&self) -> bool {
         self.levels.has_risen()
     }
@@ -341,16 +342,16 @@ impl Replica {
         self.slots.uncopied()
     }
 
-    /// Returns the members that keep this replica from starting. These members may have the
-    /// replica's data, but share no protocol version or no secret with this node, and no other peer
-    /// can supply the data.
+    /// Returns the members that keep this replica from starting. Such a member may be the only
+    /// source of the replica's data, but this node cannot connect to it: their protocol versions
+    /// are incompatible, or their cluster secrets differ.
     pub fn bootstrap_blockers(&self) -> &BTreeSet<Member> {
         self.bootstrap.blockers()
     }
 
     /// Returns the time at which old data last returned to the cluster, if this replica has not
-    /// finished comparing its data with the other owners since. Otherwise returns `None`, so a peer
-    /// that copies this replica's data does not repeat the comparison.
+    /// finished comparing its data with the other owners since. Returns `None` if no such
+    /// comparison is pending.
     pub fn pending_merge(&self) -> Option<Timestamp> {
         self.merging.pending()
     }
@@ -360,8 +361,9 @@ impl Replica {
         self.levels.current()
     }
 
-    /// Returns the level (set of write kinds) that clients can use. The result exceeds
-    /// [`Replica::level`] only at a new node that has no peers and has had no write.
+    /// Returns the level (set of write kinds) that clients can use. The result normally equals
+    /// [`Replica::level`]. It is higher only at a new node without peers, which will raise its
+    /// level at its first write.
     pub fn offered_level(&self) -> Level {
         self.levels.offered(&self.peers)
     }
@@ -424,7 +426,8 @@ impl Replica {
         self.copies.recipients()
     }
 
-    /// Returns the silent members for which this node's bootstrap or the pending shard map waits.
+    /// Returns the unreachable members that hold up this node's bootstrap or the activation of the
+    /// pending shard map.
     pub fn awaited_members(&self) -> BTreeSet<Member> {
         member_progress::awaited_members(&self.peers, &self.bootstrap)
     }

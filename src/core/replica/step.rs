@@ -1,4 +1,4 @@
-//! The order of the protocol: the work and the effects that follow from each event.
+//! The replica's event handlers: the work that each event causes, and the order of its effects.
 //!
 //! The gate, which holds the clients' requests, makes writes when it releases parked requests. The
 //! rest of an event's work must see those writes: a checkpoint or a heartbeat has to cover them. A

@@ -1,7 +1,7 @@
 //! The replica's clocks: the wall time that it trusts, its hybrid logical clock, and the time by
 //! which values expire (protocol §15).
 //!
-//! Invariant: the hybrid logical clock never falls, and has reached every timestamp that the
+//! Invariant: the hybrid logical clock never decreases, and has reached every timestamp that the
 //! replica has applied or issued.
 //!
 //! A node first hides an expired value and later removes it. Hiding is reversible, so the node
@@ -72,7 +72,7 @@ impl Timekeeper {
         }
     }
 
-    /// Continues from the values of a checkpoint.
+    /// Restores the state that a checkpoint has saved, after a restart.
     pub(super) fn resume(&mut self, hlc: Timestamp, checked_ms: u64, now: Millis) {
         self.hlc = hlc;
         self.checked.set(checked_ms, now);
@@ -178,7 +178,8 @@ impl Timekeeper {
         }
     }
 
-    /// Returns the latest of the wall time, the applied writes and `seen`.
+    /// Returns the maximum of the wall time, the timestamps of the applied writes, and the
+    /// timestamps in `seen`.
     ///
     /// If a majority confirms `wall`, this function ignores timestamps more than twice
     /// `max_drift_ms` ahead of `wall`. Any two majorities overlap, so such a timestamp must come
@@ -209,9 +210,10 @@ impl Timekeeper {
         metadata.timestamp.ms().saturating_sub(wall_ms)
     }
 
-    /// Returns the time up to which this node may remove all expired values. If no majority has
-    /// checked a later time, the function also returns the rule for removing values with later
-    /// deadlines. Neither result passes the wall clock of a reachable member.
+    /// Returns the time up to which this node may remove all expired values. If that time lags
+    /// because no majority has confirmed the present time, the function also returns a rule for
+    /// removing some values with later deadlines. Neither result is later than the wall clock of
+    /// any reachable member.
     pub(super) fn expired_upto(
         &mut self,
         peers: &Peers,

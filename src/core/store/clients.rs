@@ -1,4 +1,5 @@
-//! The store's part in a request for one key: the read, and the write once it has its ID.
+//! Serves a client's request for one key: answers a GET, or applies a write that has received its
+//! write ID.
 
 use std::sync::Arc;
 
@@ -30,8 +31,8 @@ pub(super) fn read_key(
     Ok(KeyResult { outcome, state })
 }
 
-/// Applies a write that a client has made at this replica. `decided` is the outcome for the client,
-/// if the earlier check of the write has determined the outcome. Otherwise the outcome depends on
+/// Applies a write that a client has made at this replica. If `decided` is `Some`, an earlier check
+/// of the write has already determined the outcome to report. Otherwise the outcome depends on
 /// whether the key had a value at `now`.
 pub(super) fn apply_local(
     keyspace: &mut Keyspace,

@@ -1,8 +1,9 @@
 //! Decides which of the store's background jobs runs when (protocol §24).
 //!
-//! Events make jobs pending. In a step, the pending jobs take turns until the budget of the store's
-//! meter is spent, and the job that spent it goes last in the next step. A stream of messages
-//! cannot starve the jobs: a step is overdue once the messages have used a quarter of a budget.
+//! Events mark jobs as pending. The pending jobs run in *steps*: one job after another, until the
+//! step's work budget is spent. The job that was interrupted goes last in the next step. Incoming
+//! messages cannot starve the jobs, because a step is forced once the messages have done a quarter
+//! of a budget's work.
 //!
 //! The caller owns the timer, and performs the [`JobEffect`]s.
 
@@ -76,18 +77,19 @@ pub struct GarbageBounds {
     pub latest: Timestamp,
     /// Values whose deadline is at most this time can be removed.
     pub expire_upto: Timestamp,
-    /// Values beyond `expire_upto` that can be removed too; `None` unless that bound lags because
-    /// no majority has confirmed the time.
+    /// A rule that selects further expired values to remove, with deadlines after `expire_upto`. It
+    /// is `Some` only while `expire_upto` lags because no majority of the members has confirmed the
+    /// time.
     pub presumed_expiry: Option<PresumedExpiry>,
     /// The writers whose latest collected tombstone the store must remember.
     pub recent_writers: BTreeSet<Writer>,
-    /// Tombstones at or below this timestamp can be collected. It never falls.
+    /// Tombstones at or below this timestamp can be collected. The timestamp never decreases.
     pub gc_horizon: Timestamp,
-    /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
+    /// Whether the tombstones of DELETEs must be kept even at or below `gc_horizon`.
     pub delete_retention: DeleteRetention,
-    /// Expired values that were created by this time are kept for as long as the tombstones of
-    /// DELETEs are, because an absent member may have extended the values' TTLs. `None` if no
-    /// member can have done so.
+    /// The latest timestamp that an absent member may have received. That member may have extended
+    /// the TTL of any older key, so the tombstones of such keys are kept after expiry, like those
+    /// of DELETEs. `None` if no absent member can have extended a TTL.
     pub cut: Option<Timestamp>,
     /// True while a member that is down keeps `gc_horizon` from advancing.
     pub is_held_back: bool,
@@ -104,11 +106,11 @@ pub struct GarbageBounds {
     /// node.
     pub co_owners: Arc<BTreeSet<Address>>,
     /// The longest round trip to the `co_owners`. Concurrent SETs of a cache entry that are closer
-    /// in time than this do not count as a conflict. `None` below level 4, where a SET does not
-    /// tell which version it replaces.
+    /// in time than this do not count as a conflict. `None` if the cluster is below level 4,
+    /// because a SET then does not record which version it replaces.
     pub race_ms: Option<Millis>,
-    /// The fraction of the store's limit down to which the store must evict. `None` unless a
-    /// pending shard map has fewer shards.
+    /// Before a reshard to fewer shards, the store must evict until it uses only this fraction of
+    /// its limit. `None` if no such reshard is pending.
     pub cache_share: Option<CacheShare>,
 }
 
@@ -117,7 +119,8 @@ pub struct GarbageBounds {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum JobEffect {
     ReportCollection(CollectionResult, DeleteRetention),
-    /// The gate must delete these keys. [`Jobs::note_evicted`] reports the gate's response.
+    /// Asks the gate to evict these keys. The caller must call [`Jobs::note_evicted`] once the gate
+    /// has responded.
     Evict(Vec<Key>),
     CountKeys,
     UpdateFeeds,
@@ -174,8 +177,8 @@ impl Jobs {
         }
     }
 
-    /// Adopts the replica's bounds, and starts the periodic jobs. Returns the hashes of the keys
-    /// that the other owners should spare from eviction.
+    /// Stores the replica's latest limits for garbage collection, and schedules the periodic jobs.
+    /// Returns the hashes of the keys that the other owners should spare from eviction.
     pub(crate) fn tick(&mut self, store: &mut Store, bounds: GarbageBounds) -> Vec<u32> {
         store.keyspace.retain_staged(&bounds.repair_numbers);
         self.footprint.tick();

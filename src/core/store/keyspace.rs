@@ -1,11 +1,12 @@
-//! The one place at which keys change.
+//! The only module that modifies the store's keys.
 //!
 //! [`Keyspace`] owns the slots and all records that must change with them. Its fields are private,
 //! and no method returns a mutable reference to a slot, the ledger or the index. The compiler
 //! therefore rejects a change of a key from outside this module. It must get no child modules,
 //! because those could see the fields.
 //!
-//! Every change updates the ledger, and the index if a key appears or goes. The other records are:
+//! Every change updates the ledger. A change that adds or removes a key also updates the key index.
+//! This table shows which of the other records each kind of change updates:
 //!
 //! | change                 | change log | journal     | changed keys | deletes  |
 //! |------------------------|------------|-------------|--------------|----------|
@@ -17,9 +18,9 @@
 //! | the release of a slot  | yes        |             |              |          |
 //!
 //! Invariant: if a key has both a version and cells, the version's record holds the value and the
-//! deadline that are in effect: those under its TTL override, or those of the winning string cell.
-//! Counts, digests and lists therefore treat it like any other record. The cells keep the version's
-//! own content, for repairs and the log.
+//! deadline that are currently in effect. A TTL override or the winning Redis string cell may have
+//! replaced the original ones. Counts, digests and key listings can therefore treat the record like
+//! any other. The cells keep the version's original content, for repairs and the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,8 +57,8 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::{CellChange, CellName};
 use crate::core::write::{Content, Write};
 
-/// The most cells that [`Keyspace::evict_upto`] removes at a time, because the list of their names
-/// takes more memory than the cells do.
+/// The maximum number of cells that [`Keyspace::evict_upto`] removes at a time. The limit exists
+/// because a list of the cells' names takes more memory than the cells themselves.
 const REMOVED_AT_ONCE: usize = 1_000;
 /// If a write erases more cells than this, the caller frees the cells on another thread. Freeing
 /// them here would block the store for too long.
@@ -121,8 +122,8 @@ impl Keyspace {
         let copies = self.staging.take(number).into_iter();
         for mut staged in copies.filter(|it| it.has_additions || it.has_removals) {
             let key = staged.key;
-            // The hidden copy has followed the key's new versions, but not the removal of a
-            // version. Bring it up to date.
+            // While the fragments were arriving, the hidden copy received each new version of the
+            // key. It was not told if the version was removed, so it may need an update.
             if staged.cells.version_id() != self.contents.version_id(&key) {
                 let hash = KeyHash::of(&key);
                 let row = self.contents.slot(hash.slot()).versions.find(hash, &key);
@@ -151,7 +152,8 @@ impl Keyspace {
     pub(super) fn expire(&mut self, key: &Key, upto: Timestamp) {
         self.contents.meter.count_keys(1);
         if let Some(cells) = self.contents.patched(key) {
-            // Cap the counted work, because a large key expires whole groups of cells at once.
+            // Cap the counted work, because a large key drops a whole expiry bucket of cells at
+            // once.
             self.contents
                 .meter
                 .count_keys(cells.len().min(PARTS_PER_STEP));
@@ -170,8 +172,9 @@ impl Keyspace {
         }
     }
 
-    /// Removes the next cells of `garbage` from a large key, and returns their number. Returns
-    /// `None` once [`Keyspace::collect`] can remove the rest in one step.
+    /// Removes another batch of the cells that `garbage` selects from a large key, and returns the
+    /// number of removed cells. Returns `None` once [`Keyspace::collect`] can remove the remaining
+    /// cells in one step.
     pub(super) fn sweep(
         &mut self,
         key: &Key,
@@ -241,9 +244,9 @@ impl Keyspace {
         self.contents.recent_deletes.record(key, deleted_at);
     }
 
-    /// Removes a key's version and each of the key's cells, if first written at or before
-    /// `horizon`. The result is as if the key had been evicted at that time and the eviction's
-    /// tombstone collected.
+    /// Removes those parts of a key (its version and its cells) that were first written at or
+    /// before `horizon`. The result is the same as if the key had been evicted at that time, and
+    /// the eviction's tombstone had been collected.
     pub(super) fn evict_upto(&mut self, key: &Key, horizon: Timestamp) {
         let mut after = None;
         while let Some(patched) = self.contents.patched(key) {
@@ -633,7 +636,8 @@ impl Keyspace {
         }
     }
 
-    /// Moves the values of a slot to new allocations, unless a snapshot shares them.
+    /// Defragments a slot by moving its values to new allocations. Does nothing if a snapshot
+    /// shares the slot.
     pub(super) fn reallocate(&mut self, slot: Slot) {
         self.contents.meter.count_scan(1);
         if let Some(data) = Arc::get_mut(&mut self.contents.slots[usize::from(slot)]) {
@@ -692,7 +696,7 @@ impl Keyspace {
         }
     }
 
-    /// Declares the evictable keys, and counts those that exist already.
+    /// Sets the prefixes of the evictable keys, and counts the existing keys that match.
     pub(super) fn declare_evictable(&mut self, prefixes: KeyPrefixes, store_bytes: u64) {
         let contents = &mut self.contents;
         debug_assert!(contents.recent_use.is_none());

@@ -1,7 +1,7 @@
 //! The data structures of the store, and the lookups in them.
 //!
 //! The store keeps millions of small keys in memory, so the layout saves bytes and cache misses.
-//! Keys are grouped into 16,384 slots. Each slot lies behind an `Arc` and is copied on write, so a
+//! Keys are grouped into 16,384 slots. Each slot is held in an `Arc` and is copied on write, so a
 //! snapshot copies only pointers.
 //!
 //! Invariant: the totals in the ledger match the slots. Only the store's `keyspace` module changes

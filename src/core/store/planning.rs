@@ -24,8 +24,8 @@ use crate::core::write::plan::PatchPlan;
 /// the write.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WritePlan {
-    /// The state on which a patch builds: the key's incarnation (the creation that the key's cells
-    /// belong to), the key's deadline, and a counter's running total.
+    /// The facts about the key that are needed to build a patch: the key's incarnation (which
+    /// creation of the key the patch belongs to), its deadline, and a counter's running total.
     pub patch: PatchPlan,
     /// The outcome to report for a patch or a DELETE. The check fixes both this outcome and whether
     /// the `ttl` applies. Otherwise another replica's patch could arrive before the write is
@@ -34,7 +34,8 @@ pub struct WritePlan {
     /// The most bytes that a patch or a DELETE adds to the store. Zero if the write only removes
     /// what exists.
     pub added_bytes: usize,
-    /// True if the key does not grow, apart from its dependencies. A full store takes such a write.
+    /// True if the write does not enlarge the key, not counting its dependency list. Even a full
+    /// store accepts such a write.
     pub fits_in_place: bool,
     /// True if no value grows, as in a TTL change. A full store accepts such a write, using the
     /// reserve beyond its limit.

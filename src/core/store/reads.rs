@@ -1,8 +1,8 @@
-//! The reads that need more than one lookup: of many keys, or of parts of one large key.
+//! Reads that need more than one lookup, because they cover many keys or parts of one large key.
 //!
 //! Such a read must show a consistent state, and must not hold up the store's thread for long. It
-//! either stops at a budget, or takes a copy-on-write snapshot that can be read later. No read
-//! changes a key.
+//! either stops when its work budget is spent, or takes a copy-on-write snapshot that can be read
+//! later. No read changes a key.
 //!
 //! - `snapshot_read` reads one shard's part of a batch read or a list (protocol §20). Start here.
 //! - `journal` keeps recent writes, including superseded ones. It stands in for the old versions

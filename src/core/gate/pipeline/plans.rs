@@ -1,6 +1,8 @@
-//! Turns the plan of a checked write into the parts of its version: change, deadline and causes.
+//! Builds a new version's content, deadline and dependencies from the plan that the store's check
+//! of the write has returned.
 //!
-//! A plain PUT has the default plan, which changes nothing.
+//! A plain PUT needs no check. It uses the default plan, which leaves the write as the client sent
+//! it.
 
 use std::sync::Arc;
 
@@ -16,8 +18,9 @@ use crate::core::wire::Level;
 use crate::core::write::Content;
 use crate::core::write::plan::PatchPlan;
 
-/// Returns the lowest level (set of write kinds in use) at which a node can have sent `write`.
-/// Returns `None` for the writes of the HTTP API, which any node may send.
+/// Returns the level (set of write kinds in use) that the node which sent `write` must have
+/// reached, judging by the kind of write. Returns `None` for the writes of the HTTP API, which any
+/// node may send.
 pub(super) fn level_of_sender(write: &ClientWrite) -> Option<Level> {
     if !write.needs_strings() {
         None

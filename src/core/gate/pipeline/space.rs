@@ -1,8 +1,8 @@
 //! Decides whether the store has room for a write.
 //!
-//! A PUT needs room for its value. The other rules let a full store go on serving: it takes writes
-//! that do not enlarge their key, changes of a deadline (touches), and the rest of a Redis
-//! transaction or script that has begun.
+//! A write normally needs free space for its value. A full store still accepts three kinds of
+//! write: those that do not enlarge their key, TTL changes, and the remaining writes of a Redis
+//! transaction or script that has already begun.
 
 use crate::core::accounting::weights::put_weight_max;
 use crate::core::gate::effect::{Commit, PendingWrite};
@@ -19,7 +19,7 @@ use crate::core::write::plan::PatchPlan;
 /// Returns the bytes that the caller must reserve for a write.
 ///
 /// # Errors
-/// The refusal, if the store or the disk has no room for it.
+/// Returns a refusal if the store or the disk has no room for the write.
 pub(super) fn claim<C>(
     room: &mut SpaceReservations,
     pending: &PendingWrite<C>,

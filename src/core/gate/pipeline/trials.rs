@@ -1,7 +1,8 @@
 //! Answers *trials*: dry runs of the writes of a Redis transaction.
 //!
-//! A transaction has no rollback. Near the store's limit, it therefore first asks how many bytes
-//! each of its writes would add. A trial is checked and refused like a write, but gets no write ID.
+//! A transaction cannot be rolled back. When the store is nearly full, a transaction therefore
+//! first asks how many bytes each of its writes would add. A trial is checked like a write and can
+//! be refused like one, but it changes nothing.
 
 use super::{WriteContext, plans, space};
 use crate::core::gate::effect::{GateEffect, PendingWrite};

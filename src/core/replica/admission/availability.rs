@@ -1,7 +1,8 @@
 //! Decides which dependencies a request with `Prefer: available` skips (protocol §7).
 //!
 //! Only writes of members that are down are waived, and only if no reachable owner reports them.
-//! The rule covers all shards: a write must not pass a missing dependency on to its readers.
+//! The rule applies to dependencies in all shards, because a new write would otherwise pass a
+//! missing dependency on to its readers.
 
 use crate::core::Millis;
 use crate::core::clock::watermark::Watermark;

@@ -1,17 +1,20 @@
 //! Finds the shards whose nearest owners are all far behind, as after a partition (ADR 44).
 //!
 //! A repair brings a shard's slots up to date one after another. A client that reads a repaired
-//! slot depends on writes that the other slots get only much later. If that client is a node
-//! session, which all callers of a node share, they must not wait for those writes, or ask for them
-//! across the busy link.
+//! slot then depends on writes that the other slots get only much later. A node session is shared
+//! by all callers of a node, so one such read would make all of them wait for those writes, or
+//! fetch them across the busy link. This module finds the writes that the session should skip.
 //!
-//! An owner is *far behind* if it lacks a write that was known here [`LAG_MS`] before the owner's
-//! report, or if its watermark trails a GC horizon by as much, as after it was forgotten. This node
-//! is also far behind if it lacks a write of a peer whose link is settling.
+//! An owner is *far behind* if it lacks a write that this node knew of [`LAG_MS`] before the
+//! owner's report. It is also far behind if its watermark trails another owner's GC horizon by
+//! [`LAG_MS`], as happens after the cluster has stopped waiting for it. This node also counts as
+//! far behind if it lacks a write of a peer whose link is still recovering from an outage
+//! (*settling*).
 //!
-//! A link *withholds* writes while it settles after an outage. It also does while it is broken to a
-//! peer that is up, but too distant or in another site to serve requests instead of this node. This
-//! node cannot see the links of other shards' owners, and assumes that they are like its own.
+//! A link *withholds* writes in two cases: while it is settling, and while it is broken although
+//! its peer is up. The second case applies only if the peer is distant or in another site, and so
+//! cannot serve the requests in place of this node. This node cannot see the links of other shards'
+//! owners, and assumes that they are like its own.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

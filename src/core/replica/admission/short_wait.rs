@@ -22,12 +22,13 @@ use crate::core::replica::peers::Peers;
 use crate::core::sharding::placement::slot_of;
 use crate::core::write::{Dependencies, PushedWrite};
 
-/// The part of the wait that is independent of distance. It covers the scheduling delays of a
-/// loaded machine, a push that its sender holds briefly, and TCP's minimum retransmission timeout
-/// of 200 ms.
+/// The fixed part of a request's short wait for missing writes; a multiple of the round trip is
+/// added to it. This part covers the scheduling delays of a loaded machine, a push that its sender
+/// holds briefly, and TCP's minimum retransmission timeout of 200 ms.
 const FLOOR_MS: Millis = 250;
 
-/// A push needs half a round trip. The rest allows for jitter and for retransmissions.
+/// A request's short wait for missing writes includes this many round trips. A push needs only half
+/// a round trip, and the rest allows for jitter and retransmissions.
 const ROUND_TRIPS: u64 = 4;
 
 /// A view of the replica that decides whether a request should wait briefly, because the request's
@@ -80,7 +81,8 @@ impl ShortWait<'_> {
     }
 
     /// True if `writer` belongs to a member's current generation, and the link to that member is
-    /// steady. A member's writers count up from its generation, one for each change of shard.
+    /// steady. The test uses `>=` because a writer's `generation` is the member's generation plus
+    /// one for each change of shard range.
     fn pushes_steadily(&self, writer: Writer) -> bool {
         self.peers.link(writer.member).contact == Contact::Steady
             && self.peers.cluster().is_member(writer.member)

@@ -1,11 +1,13 @@
-//! Checks that the replica's history continues that of a watch's cursor (protocol §19).
+//! Checks that a watch's cursor comes from the same history of writes as this replica's data
+//! (protocol §19).
 //!
-//! Watermarks follow the wall clock, so even an unrelated cluster's watermark passes a cursor's
-//! `since`. A cursor therefore names *witnesses*: runs (generations) of each shard's owners. While
-//! a run is a member, this replica's watermark advances only over writes that the run has reported.
-//! A replica that has seen a witness run until `since` thus shares its history. No replica of
-//! another cluster has, and neither has one that was emptied or restored together with the shard's
-//! other owners.
+//! Timestamps cannot show this: watermarks follow the wall clock, so even an unrelated cluster's
+//! watermark passes a cursor's `since`. A cursor therefore names *witnesses*, which are runs
+//! (generations) of each shard's owners. While a witness is a member, this replica's watermark
+//! advances only over writes that the witness has reported. If the witness was still a member when
+//! the watermark reached `since`, the replica therefore shares the cursor's history. A replica of
+//! another cluster fails this test. So does a replica that was emptied or restored together with
+//! the shard's other owners.
 //!
 //! Invariant: each ended run is recorded with a watermark that every slot had reached by its end.
 

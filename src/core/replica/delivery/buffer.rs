@@ -5,10 +5,11 @@
 //! shard.
 //!
 //! The second wait is not needed for safety, because the replica checks every request's metadata.
-//! Without it, a client could read a write whose dependency the replica lacks. That client's next
-//! request would then get 503.
+//! But if the replica did not wait, a client could read a write whose dependency the replica lacks.
+//! That client's next request would then fail with HTTP 503.
 //!
-//! The writes of a [span](crate::core::redis::span) also wait for each other, and leave together.
+//! The writes of a [span](crate::core::redis::span) (an atomic batch) also wait for each other, and
+//! are released together.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -28,9 +28,10 @@ fn patched_slot(range_state: &RangeState, write: &Write) -> Option<Slot> {
     slot.filter(|slot| range_state.slots.contains(*slot))
 }
 
-/// Returns the dependencies for which `range_state` is waiting: those in the write's own shard
-/// range, and for a patch also those from before a reshard. The writer's own earlier writes are
-/// left to [`follows`], because they may belong to the same atomic batch.
+/// Returns those dependencies of `write` for which `range_state` is still waiting. Only
+/// dependencies from the write's own shard range count. For a patch, dependencies from an earlier
+/// shard range that contained the key count too. The writer's own earlier writes are checked by
+/// [`follows`] instead, because they may belong to the same atomic batch.
 pub(crate) fn awaited_causes(
     range_state: &RangeState,
     write: &Write,
@@ -50,8 +51,8 @@ pub(crate) fn awaited_causes(
 /// If `write` updates a cell that another writer created, returns the creating write, unless the
 /// replica has applied that write. This concerns the cells of Redis strings and counters.
 ///
-/// `write` must wait for that creation even below the watermark. Otherwise the replica would
-/// conclude that the cell had been erased.
+/// `write` must wait for the creating write even if that one is below the watermark. Otherwise the
+/// replica would conclude that the cell had been erased.
 fn missing_origin(range_state: &RangeState, write: &Write) -> Option<WriteId> {
     let changes = write.version.content.cell_changes()?.iter();
     let mut origins = changes.filter_map(CellChange::origin);

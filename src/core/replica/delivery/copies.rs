@@ -1,12 +1,13 @@
-//! Tracks which of this node's writes each peer has, from its acknowledgements and its reports.
-//! This serves the clients that wait for several copies, and the gauge of the replication lag.
+//! Tracks which of this node's writes each peer has, from its acknowledgements and its reports. The
+//! result is used for clients that wait until a write is replicated, and for the replication lag
+//! metric.
 //!
 //! Invariant: an acknowledgement counts only while its sender runs in the same generation. A peer
 //! that has restarted may have lost the writes.
 //!
-//! The replica keeps no list of its writes. For the lag, it notes the tick at which a peer first
-//! falls behind. Whenever the peer then confirms more, the oldest write that it lacks is younger
-//! than the last one that it has, so that write's timestamp moves the estimate forward.
+//! The replica keeps no list of its writes, so it estimates the lag. The estimate starts at the
+//! tick at which a peer first falls behind. When the peer confirms more writes, the start moves up
+//! to the time of the last confirmed write, because every write that the peer still lacks is newer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

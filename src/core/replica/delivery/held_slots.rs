@@ -146,9 +146,9 @@ impl HeldSlots {
         let range_slots = self.slots_of(id.writer.range);
         let mut is_done = true;
         for range_state in self.assigned.iter_mut() {
-            // Skip writes that are applied or below the watermark. A repair fetches the writes
-            // below the watermark, notices that old data has returned, and makes the owners compare
-            // their data.
+            // Skip the writes that are already applied, or are below the watermark. A missing write
+            // below the watermark must arrive through a repair, because only a repair makes the
+            // owners reconcile such old data.
             let start = span
                 .iter()
                 .position(|it| range_state.coverage.awaits(&it.write.id()));
@@ -183,8 +183,8 @@ impl HeldSlots {
         repaired
     }
 
-    /// Raises the watermarks of the assigned slots. Slots that get their first watermark record
-    /// `origin` as the time at which they started empty.
+    /// Raises the watermarks of the assigned slots. If a slot had no watermark before, it has
+    /// started empty, and `origin` is recorded as the time of that start.
     pub(crate) fn raise_watermarks(&mut self, watermark: &Watermark, origin: Timestamp) {
         for range_state in self.assigned.iter_mut() {
             if range_state.coverage.watermark.is_empty() {

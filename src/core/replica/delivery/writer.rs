@@ -11,12 +11,13 @@ use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::map::ShardMap;
 use crate::core::wire::Level;
 
-/// Another owner counts as silent once this replica has had no confirmed progress from that owner
-/// for this long. During the silence, this node starts a new running total for a counter's
-/// increments after a time window. The window is never shorter than this.
+/// Another owner counts as silent once this replica has not caught up with any of its reports for
+/// this long. While an owner is silent, this node splits a counter's increments into time windows,
+/// each with its own running total. This constant is also the minimum length of a window.
 const WINDOW_MIN_MS: Millis = 1_000;
-/// While another owner is silent, a counter's running total takes increments for the length of the
-/// silence divided by this number. An hour of silence then creates about a hundred totals.
+/// While another owner is unreachable, this node splits a counter's increments into time windows,
+/// each with its own running total. A window lasts for the duration of the outage so far, divided
+/// by this number. An outage of one hour thus creates about a hundred totals.
 const WINDOWS_PER_SILENCE: Millis = 16;
 
 /// The writer identity that this node puts into new write IDs, and the state that the node's next
@@ -45,7 +46,7 @@ pub(crate) struct LocalWriter {
 }
 
 impl LocalWriter {
-    /// Returns the state of a node that owns no shard.
+    /// Returns the initial state, in which the node owns no shard and so has no writer identity.
     pub(crate) fn new(own: NodeIdentity, now: Millis) -> Self {
         Self {
             member: own.member,
@@ -60,7 +61,7 @@ impl LocalWriter {
         }
     }
 
-    /// Takes a new writer identity if `map` gives the node another shard range than before.
+    /// Switches to a new writer identity if `map` changes the node's shard range.
     pub(crate) fn follow(&mut self, map: &ShardMap) {
         let range = map.range_of(self.member);
         if range == self.current.map(|writer| writer.range) {

@@ -1,5 +1,5 @@
-//! The state that a replica reports: to its peers in heartbeats, and to its disk in checkpoints.
-//! With a checkpoint it can continue after a restart, without copying all data again (protocol
+//! The state that a replica reports: to its peers in heartbeats, and to its disk in checkpoints. A
+//! checkpoint lets the replica resume after a restart, without copying all data again (protocol
 //! §14).
 //!
 //! A replica with a data directory reports only the state that it has persisted. Peers rely on
@@ -49,9 +49,9 @@ pub struct ReplicaCheckpoint {
     pub merge_marks: MergeMarks,
     /// The kinds of write that the store may hold.
     pub level: Level,
-    /// The reports of lost data and dropped tombstones, for the operator. `None` below level 4,
-    /// whose disk format cannot hold these reports. Also `None` if the recovery from disk found no
-    /// reports.
+    /// The reports of lost data and dropped tombstones, for the operator. `None` if the cluster is
+    /// below level 4, because the older disk formats cannot hold these reports. Also `None` if the
+    /// recovery from disk found no reports.
     pub losses: Option<LossReports>,
 }
 

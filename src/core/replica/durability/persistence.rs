@@ -45,8 +45,9 @@ const PASSING_MAX_MS: Millis = 2_000;
 /// A disk that spends this long on one checkpoint counts as hung.
 pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 
-/// A checkpoint with writes of this size is large, as after a long transaction. A healthy disk is
-/// expected to write it at `LARGE_BYTES_PER_MS`, about 10 MiB a second.
+/// A checkpoint with at least this many bytes of writes, as after a long transaction, gets extra
+/// time before the disk counts as slow. A healthy disk is expected to write it at
+/// `LARGE_BYTES_PER_MS`, about 10 MiB a second.
 const LARGE_BYTES: u64 = 4 << 20;
 const LARGE_BYTES_PER_MS: u64 = 10 << 10;
 
@@ -162,7 +163,7 @@ pub(crate) struct PersistSchedule {
     is_unsynced: bool,
     started_at: Millis,
     synced_at: Millis,
-    /// For how long the checkpoint in progress has taken, not counting pauses of the process.
+    /// How long the checkpoint in progress has taken, not counting pauses of the process.
     waited_ms: Millis,
     /// Even a healthy disk may be busy with a large checkpoint until this time.
     busy_until: Millis,
@@ -220,13 +221,14 @@ impl PersistSchedule {
         self.promised_in_progress + self.promised > self.promised_max
     }
 
-    /// Records that the store has got a repair page of this size.
+    /// Records that a repair page of this size was passed to the store, and is waiting to be
+    /// written to disk.
     pub(crate) fn record_page(&mut self, bytes: usize) {
         self.repaired += bytes;
     }
 
-    /// True while a repair must wait for the disk. Otherwise a copy that is faster than the disk
-    /// would pile up in memory.
+    /// True while a repair must wait for the disk. If repairs did not wait, pages that arrive
+    /// faster than the disk can write them would pile up in memory.
     pub(crate) fn holds_repairs(&self) -> bool {
         self.repaired_in_progress + self.repaired >= REPAIR_BACKLOG_MAX
     }
@@ -250,9 +252,10 @@ impl PersistSchedule {
         fits
     }
 
-    /// Like [`claim_room`](Self::claim_room), for a peer's values that arrive together with
-    /// `deletes` deletes. Values that take no more room than those deletes always fit. Otherwise
-    /// one small value could keep out the deletes that would free the disk.
+    /// Like [`claim_room`](Self::claim_room), but for the values in a peer's batch that also
+    /// contains deletes. `deletes` is their number. Values that take no more room than those
+    /// deletes always fit. Otherwise one small value could keep out the deletes that would free the
+    /// disk.
     pub(crate) fn claim_room_beside_deletes(
         &mut self,
         sizes: impl Iterator<Item = usize> + Clone,
@@ -283,7 +286,8 @@ impl PersistSchedule {
         self.in_progress.is_none() && !std::mem::replace(&mut self.is_requested, true)
     }
 
-    /// Like [`mark_dirty`](Self::mark_dirty), for a write of this node.
+    /// Like [`mark_dirty`](Self::mark_dirty), but also counts one write of this node towards the
+    /// next group commit.
     pub(crate) fn mark_written(&mut self) -> bool {
         self.group.writes += 1;
         self.mark_dirty()
@@ -349,9 +353,9 @@ impl PersistSchedule {
         Some(sync)
     }
 
-    /// Extends the time for which a busy disk counts as healthy, if `bytes` of writes reach the
-    /// disk at once. A peer's transaction needs a separate call, because the transaction reserves
-    /// its disk space push by push, but is written in one checkpoint.
+    /// Allows the disk extra time for a checkpoint with `bytes` of writes, if that size is large.
+    /// The caller must report a peer's transaction separately, because that transaction reserves
+    /// its disk space over many pushes but is written in one checkpoint.
     pub(crate) fn expect_writes(&mut self, bytes: u64, now: Millis) {
         if bytes >= LARGE_BYTES {
             let expected_ms = DISK_HUNG_AFTER_MS.min(bytes / LARGE_BYTES_PER_MS);
@@ -384,8 +388,8 @@ impl PersistSchedule {
             .filter(|_| is_durable)
     }
 
-    /// Records a tick of a timer with this period. Ticks measure the wait for the disk, because a
-    /// clock would also count the time for which the process was paused.
+    /// Records a tick of a timer with this period. The wait for the disk is measured by counting
+    /// ticks, because elapsed clock time would include any pause of the process.
     pub(crate) fn tick(&mut self, period_ms: Millis, now: Millis) {
         if self.in_progress.is_some() {
             self.waited_ms = (self.waited_ms + period_ms).min(now - self.started_at);

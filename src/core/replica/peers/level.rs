@@ -2,17 +2,18 @@
 //!
 //! Repairs relay writes, so a write of a new kind can reach any member. A node therefore raises the
 //! level only while it has a link to every member, in a protocol version with that level. It adopts
-//! a higher level from any heartbeat or cell that it receives. With a data directory, it announces
-//! a level only once the directory has the level's format, so no restart takes an announcement
-//! back.
+//! a higher level from any heartbeat or cell that it receives. A node with a data directory
+//! announces a level only after the directory has been upgraded to that level's format, so a
+//! restart never lowers the announced level.
 //!
-//! A node that has started empty may also raise the level unasked, or without all members:
+//! A node that has started without data also raises its level automatically, in two cases:
 //!
-//! - It is *founding* until it hears a node that is not. Once all members are founding, the cluster
-//!   is new, and takes the highest level.
-//! - It takes the level of its settings unless it has reached a node that lacks that level.
+//! - The cluster is new, and takes the highest level. A cluster is new if all its members are
+//!   *founding*: they started empty, and have heard only from other founding nodes.
+//! - The node's settings ask for a level, and no node that it has contacted is too old for that
+//!   level. This case does not need a link to every member.
 //!
-//! Invariant: neither the level nor the announced level ever falls.
+//! Invariant: neither the level nor the announced level ever decreases.
 
 use super::Peers;
 use crate::core::id::writer::Member;
@@ -27,7 +28,7 @@ pub(crate) struct Levels {
     level: Level,
     /// The level at the start, or at the last [`Levels::take_rise`].
     published: Level,
-    /// The level whose format the data directory has. `None` without a directory.
+    /// The level of the data directory's format. `None` if the node has no data directory.
     persisted: Option<Level>,
     /// The level that the node's settings ask for.
     configured: Level,
@@ -81,8 +82,8 @@ impl Levels {
     /// Raises the level to at least `level`.
     ///
     /// # Errors
-    /// The members that block the rise, including those that are away: this node has no link to
-    /// them in a protocol version that supports `level`.
+    /// Returns the members that block the rise. A member blocks it, even while away, if this node
+    /// has no link to that member in a protocol version that supports `level`.
     pub(crate) fn raise(&mut self, peers: &Peers, level: Level) -> Result<(), Vec<Member>> {
         if level <= self.level {
             return Ok(());
@@ -196,7 +197,7 @@ impl Levels {
     }
 }
 
-/// Returns the lowest level that has this kind of write.
+/// Returns the lowest level at which a write with this content is allowed.
 fn level_of(content: &Content) -> Level {
     let Some(changes) = content.cell_changes() else {
         let is_raw = content.value().is_some_and(Value::is_raw);

@@ -214,9 +214,9 @@ impl StabilityTracker {
     /// A peer's watermark counts only once this node awaits none of the writes in the same report.
     /// One of those writes may extend the TTL of a key that would otherwise be collected.
     ///
-    /// The stable watermark also stands still until it can pass the origins of all members' slots,
-    /// the times at which those slots started empty. A client's `base` comes from the stable
-    /// watermark, and a `base` at or below an origin would be reported as lost.
+    /// The stable watermark also does not advance until it can exceed every slot's *origin*, the
+    /// time at which that slot started empty. Clients get their `base` timestamp from the stable
+    /// watermark, and a `base` at or below an origin would be reported as lost data.
     pub fn stable(
         &mut self,
         own: Member,

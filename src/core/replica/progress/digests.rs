@@ -5,7 +5,7 @@
 //! they have the same [`DigestScope`]. If they differ, the replica reports the difference and
 //! compares all its data with that peer, at most once a minute.
 //!
-//! Invariant: a digest is kept only until a repair may have changed the values.
+//! Invariant: the replica discards its digest whenever a repair may have changed its values.
 
 use std::collections::{BTreeMap, BTreeSet};
 

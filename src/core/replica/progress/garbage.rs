@@ -1,6 +1,8 @@
-//! The GC horizon that the store has been given, and the budget of its tombstones.
+//! Tracks the GC horizon that was last passed to the store, and whether the store's tombstones
+//! exceed their budget.
 //!
-//! Invariant: the horizon never falls, although that of newly assigned slots starts at zero.
+//! Invariant: this horizon never decreases, even though the GC horizon of a newly assigned slot
+//! starts at zero.
 
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
@@ -10,8 +12,8 @@ use crate::core::id::timestamp::Timestamp;
 pub(crate) struct GcState {
     horizon: Timestamp,
     is_over_budget: bool,
-    /// Since when the tombstones have been over their budget while a member that is down blocks
-    /// their collection; `None` if that is not the case now.
+    /// The time since which the tombstones have been over their budget and a member that is down
+    /// has blocked their collection. `None` unless both conditions hold.
     blocked_since: Option<Millis>,
 }
 

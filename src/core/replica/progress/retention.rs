@@ -1,14 +1,15 @@
 //! Decides for how long tombstones outlast the GC horizon (protocol §8).
 //!
-//! Invariant: the tombstones stay until the stable watermark has passed the return of the last
-//! member that was away, because all owners then have its writes.
+//! Invariant: after a member has been away, the tombstones stay until the stable watermark has
+//! passed the time of that member's return. All owners then have the member's writes.
 //!
-//! Such a member may hold an older write to a deleted key. A replica's own start counts as a
-//! return: it may have missed one while it was down.
+//! A member that is away may hold an older write to a deleted key. A replica treats its own start
+//! like a member's return, because a member may have returned while the replica was down.
 //!
-//! The member may also have touched (extended the TTL of) a key that has expired here. It can know
-//! only the keys from before the *cut*: the last time that it was in the view, or else the time of
-//! its forgetting.
+//! The absent member may also have extended the TTL of a key that has expired here. That member
+//! knows only the keys from before the *cut*. The cut is the last time at which this replica saw
+//! the member up, or, if that is unknown, the time at which the cluster stopped waiting for the
+//! member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::replica::peers::Peers;
 use crate::core::store::DeleteRetention;
 
-/// A member may receive writes for this long after the last tick at which it was seen to be up.
+/// A safety margin: a member is assumed to have received writes for this long after the last tick
+/// at which it was seen to be up.
 const CUT_MARGIN_MS: u64 = 1_000;
 
 /// Decides for how long the store keeps tombstones for members that the cluster has stopped waiting

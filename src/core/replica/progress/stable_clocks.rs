@@ -1,10 +1,11 @@
 //! Finds the stable part of a peer's vector clock. The stable part holds the entries of writers
 //! that have ended. Messages carry only its ID.
 //!
-//! The owners of a shard normally have the same stable part, so a replica already knows the ID. Two
-//! owners may move an entry into their stable parts at different moments. Each can then derive the
-//! other's part from its own clock. A replica fetches the part from the peer, page by page, only if
-//! it lacks some entries. That happens at a bootstrap or a merge.
+//! The owners of a shard normally have the same stable part, so a replica can usually resolve the
+//! ID from its own clock. Two owners may move an entry into their stable parts at different
+//! moments. Each can then derive the other's part from its own clock. A replica fetches the part
+//! from the peer, page by page, only if it lacks some entries. That happens at a bootstrap or a
+//! merge.
 //!
 //! Invariant: the entries of each cached part hash to its ID.
 
@@ -50,7 +51,7 @@ struct Fetch {
 /// The result of receiving one page of a peer's vector clock entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClockPageOutcome {
-    /// The fetch is complete, or may go on.
+    /// The page was accepted. The fetch is either complete or ready for its next request.
     Accepted,
     /// No fetch was in progress, or the fetched entries do not hash to the requested ID. The fetch
     /// has ended.
@@ -79,7 +80,7 @@ impl StableClocks {
         (self.known).retain(|_, (_, used_at)| as_of < *used_at + UNUSED_MAX_MS);
     }
 
-    /// True if a request for clock entries is due.
+    /// True if a fetch of a peer's clock entries is in progress and its next request can be sent.
     pub(crate) fn is_fetching(&self) -> bool {
         self.fetch.as_ref().is_some_and(|fetch| fetch.may_continue)
     }

@@ -1,7 +1,7 @@
 //! The closed timestamp, the watermarks and the stable watermark (protocol §6).
 //!
 //! Invariants:
-//! - None of them ever falls.
+//! - None of the three ever decreases.
 //! - This node makes no more writes at or below its *closed timestamp*.
 //! - The *watermark* rises to the least closed timestamp of all members, once the replica has all
 //!   writes that they have reported. The replica stops waiting for writes at or below it. Only the
@@ -41,7 +41,7 @@ impl Watermarks {
         }
     }
 
-    /// Continues from the values of a checkpoint.
+    /// Restores the state that a checkpoint has saved, after a restart.
     pub(crate) fn resume(&mut self, closed_timestamp: Timestamp, stable: Arc<Watermark>) {
         self.closed_timestamp = closed_timestamp;
         self.stable = stable;
@@ -58,7 +58,8 @@ impl Watermarks {
 
     /// Advances the closed timestamp as far as the clocks and the links allow. This node makes no
     /// more writes at or below that timestamp, and can never lower it. The function therefore does
-    /// nothing unless a majority supports `wall` or every peer has reported its time.
+    /// nothing unless a majority of the members' clocks agrees with `wall`, or every peer has
+    /// reported its time.
     fn advance_closed_timestamp(&mut self, peers: &Peers, wall: WallTime) {
         let is_checked = match wall.support {
             TimeSupport::Majority => true,
@@ -88,9 +89,9 @@ impl Watermarks {
         if timestamp == Timestamp::ZERO {
             return;
         }
-        // Slots that started without data record the time of their first watermark as `origin`.
-        // With a slow clock, that time could be earlier than the loss of their data. `origin` is
-        // therefore raised above all known watermarks.
+        // `origin` marks the time at which slots started empty, so that older dependencies are
+        // reported as lost. It must be later than the loss of the data even if this node's clock is
+        // slow. It is therefore raised above all known watermarks.
         let earlier = peers.highest_watermark(slots.assigned());
         let origin = timestamp.max(earlier.next());
         slots.raise_watermarks(&uniform(peers, timestamp), origin);

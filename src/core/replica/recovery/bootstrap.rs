@@ -1,14 +1,17 @@
-//! Decides what becomes of the slots that a replica has not copied yet (protocol §11).
+//! Decides whether a replica copies each of its new slots from a peer, waits for the data, or
+//! starts the slot empty (protocol §11).
 //!
 //! Invariant: a slot starts empty only if no member can have its data.
 //!
-//! Slots that start empty beside a peer with data would answer 404 for existing keys, and silence
-//! does not show that a peer has no data. An uncopied slot is therefore in one of three cases:
+//! If a slot started empty while a peer had its data, the node would answer 404 for existing keys.
+//! An unreachable peer may have such data too. Each slot that is not copied yet therefore falls
+//! into one of three cases:
 //!
 //! - A reachable peer offers it. The replica copies it.
 //! - A silent member may have it. The slot stays uncopied, in heartbeats and on disk, until that
 //!   member reports or an operator forgets it. If the active map assigns the slot to this node, the
-//!   node serves it *provisionally* after a wait, because the last replica must take writes.
+//!   node serves it *provisionally* after a wait, so that the last reachable replica still accepts
+//!   writes.
 //! - No member can have it. The slot starts empty.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,8 +42,8 @@ pub(crate) struct Bootstrap {
     /// The slots that the node serves without a complete copy, because the node has given up
     /// waiting for the members that may have the slots' data.
     provisional: SlotSet,
-    /// The members that keep the node from starting, because they have another protocol version or
-    /// secret.
+    /// The members that keep the node from starting, because they have an incompatible protocol
+    /// version or a different cluster secret.
     blockers: BTreeSet<Member>,
     /// The silent members that may have data for slots which this node still lacks and no reachable
     /// peer offers.

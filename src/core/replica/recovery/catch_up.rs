@@ -4,12 +4,13 @@
 //! It has *caught up* with a peer once the peer has acknowledged its generation, their link is
 //! steady, and it has the writes that the peer had at that acknowledgement. The target is one fixed
 //! report, so a node under constant load reaches it too. The peer keeps writing during a long
-//! repair, so the node then takes a new target, for as long as each round is shorter than the last.
+//! repair, so the node then takes a new target, and repeats this for as long as each round of
+//! catching up is shorter than the previous round.
 //!
 //! The node has caught up once that holds for every member, apart from those that have been silent
-//! for [`PATIENCE_MS`]. Silence does not excuse a member that is the only known source of data
-//! which the node lacks. The result is final. Otherwise a partition would make a load balancer drop
-//! nodes that can still serve.
+//! for [`PATIENCE_MS`]. The node keeps waiting for a silent member if that member is the only known
+//! source of data which the node lacks. Once reached, the status never changes back. Otherwise a
+//! partition would make a load balancer drop nodes that can still serve.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,7 +34,7 @@ const PATIENCE_MS: Millis = 10_000;
 /// caught up with that peer. Any writes that the node still lacks are about to arrive.
 const SHORT_ROUND_MS: Millis = 1_000;
 
-/// Whether a node has caught up since its start.
+/// Whether a node has fetched the writes that it lacked at its start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CatchUpStatus {
     /// The node is waiting for these members. The set is empty if the node waits only for its
@@ -43,7 +44,8 @@ pub enum CatchUpStatus {
     CaughtUp,
 }
 
-/// Follows a [`Replica`] from its start until it has caught up.
+/// Tracks the progress of a starting [`Replica`] until it has fetched the writes that its peers
+/// had.
 #[derive(Debug)]
 pub(crate) struct CatchUp {
     started_at: Millis,
@@ -94,7 +96,7 @@ impl CatchUp {
         &self.status
     }
 
-    /// Compares `replica` with its peers' reports.
+    /// Updates the catch-up status by comparing the writes of `replica` with its peers' reports.
     pub(crate) fn update(&mut self, replica: &Replica, now: Millis) {
         debug_assert_ne!(self.status, CatchUpStatus::CaughtUp, "the result is final");
         self.peers.retain(|it, _| replica.cluster().is_member(*it));
@@ -122,9 +124,10 @@ impl CatchUp {
             .other_owners()
             .any(|it| self.peers.get(&it).is_some_and(|peer| peer.is_caught_up));
         let is_awaited = |member: Member, peer: &PeerProgress| {
-            // A node that cannot link to its peers, because of its version or secret, must not
-            // count as caught up. That stops a rolling update, which would otherwise split the
-            // cluster. A node that has caught up with some peer does not wait for mismatched ones.
+            // A node that cannot connect to any peer, because of its protocol version or cluster
+            // secret, must not count as caught up. Its readiness probe then halts a rolling update
+            // that would split the cluster. Once the node has caught up with some peer, it does not
+            // wait for incompatible peers.
             let is_shut_out = is_alone && replica.link(member).contact.is_mismatch();
             let silence_ms = now - peer.heard_at.unwrap_or(self.started_at);
             let is_only_source =
@@ -203,10 +206,10 @@ impl CatchUpTarget {
     /// Takes the peer's latest report as the target, if there is no target yet and the report is
     /// recent.
     ///
-    /// A peer reports its last checkpoint, which may be older than the peer's acknowledgement. The
-    /// report's closed timestamp plus the margin gives the earliest time of that checkpoint. The
-    /// closed timestamp stands still while a member is down, so any report is accepted after
-    /// `PATIENCE_MS`.
+    /// A peer reports its last checkpoint, which may be older than the peer's acknowledgement. A
+    /// closed timestamp trails the wall time by at least a fixed margin, so the report's closed
+    /// timestamp plus that margin is a lower bound on the checkpoint's time. The closed timestamp
+    /// stands still while a member is down, so any report is accepted after `PATIENCE_MS`.
     fn choose_report(&mut self, replica: &Replica, reports: &PeerReports, now: Millis) {
         let report = &reports.latest.report;
         let made_after_ms = report.closed_timestamp.ms() + replica.watermarks.margin_ms();

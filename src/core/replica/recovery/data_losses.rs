@@ -4,8 +4,9 @@
 //! that the cluster once had. The report is dropped for the slots in which any member has these
 //! writes. In the other slots, the writes are lost once an owner's watermark has passed them.
 //!
-//! Only a node that outlives the loss can tell. From level 4 on, its checkpoints hold the final
-//! reports whose writes are lost, but not those that are still undecided.
+//! Only a node that keeps running during the loss can detect it. From level 4 on, that node's
+//! checkpoints store the final reports whose writes are known to be lost. Reports that are still
+//! undecided are not persisted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -68,7 +69,7 @@ pub(crate) struct DataLosses {
 }
 
 impl DataLosses {
-    /// Continues to report the losses of a checkpoint.
+    /// Restores the reports of lost writes from a checkpoint, after a restart.
     pub(crate) fn resumed(lost: Arc<[LostWriteReport]>, now: Millis) -> Self {
         let restore = |writes: &LostWriteReport| FinalReport {
             slots: writes.slots.clone(),
@@ -200,10 +201,10 @@ impl FinalReport {
     fn find_in(&mut self, state: &RangeState) {
         let common = self.slots.intersection(&state.slots);
         let clock = &state.coverage.clock;
-        // If a clock's old entries are known only by their ID, `may_cover` assumes that those
-        // entries cover all writes up to their largest timestamp. Writers that end after a loss
-        // raise that timestamp. Such a clock is ignored, because it would make the lost writes seem
-        // to be back.
+        // Once a loss is known, do not let a mere estimate cancel it. If a clock's old entries are
+        // known only by their ID, `may_cover` assumes that they cover all writes up to their
+        // largest timestamp. Writers that ended after the loss raise that timestamp, so the lost
+        // writes would seem to be back.
         let is_evidence = self.lost_at.is_none()
             || clock.stable().is_resolved() && self.clock.stable().is_resolved()
             || clock.stable().highest() <= self.clock.highest();

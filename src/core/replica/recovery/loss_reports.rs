@@ -1,7 +1,8 @@
 //! The reports of lost data and dropped tombstones, as a checkpoint holds them (protocol §7, §8).
 //!
-//! The replica knows the lost writes, and the store the dropped tombstones. The store adds its part
-//! when it persists a checkpoint, so a crash cannot leave tombstones dropped without a report.
+//! The replica knows which writes are lost, and the store knows which tombstones it has dropped.
+//! The store adds its report when it persists a checkpoint, so a crash cannot leave tombstones
+//! dropped without a report.
 
 use std::sync::Arc;
 
@@ -28,7 +29,8 @@ impl LossReports {
     }
 }
 
-/// Writes that a member once reported, and that no member has. Part of the stored format.
+/// Writes that a member once reported, and that no member has. This type is part of the on-disk
+/// format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostWriteReport {
     /// The slots that lack the writes.
@@ -40,8 +42,8 @@ pub struct LostWriteReport {
     pub found_wall_ms: u64,
 }
 
-/// The kinds of tombstone that were dropped although a member that is away may need them. Part of
-/// the stored format.
+/// The kinds of tombstone that were dropped although a member that is away may need them. This type
+/// is part of the on-disk format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DroppedTombstones {
     /// True if tombstones of DELETEs were dropped, so the returning member may restore deleted

@@ -23,8 +23,8 @@ pub enum ClusterCondition {
     MapActive(MapId),
     /// Every peer has all of the writes that this node has, for the keys that both nodes store.
     WritesReplicated,
-    /// Another owner of this node's shard has every write that this node has with a timestamp up to
-    /// this one.
+    /// At least one other owner of this node's shard has all of this node's data up to the given
+    /// timestamp.
     WritesPassedOn(Timestamp),
     /// Every member has at least this level (set of write kinds), and each member with a disk has
     /// persisted the level.
@@ -42,8 +42,8 @@ pub struct MemberProgress {
     /// True if the cluster has automatically stopped waiting for the member, and the member has not
     /// returned.
     pub is_away: bool,
-    /// True if the member is silent, and this node's bootstrap or the pending shard map waits for
-    /// the member.
+    /// True if the member is unreachable, and holds up this node's bootstrap or the activation of
+    /// the pending shard map.
     pub is_awaited: bool,
     /// True if this node knows a shard map that the member has not activated yet.
     pub has_pending_map: bool,
@@ -131,7 +131,8 @@ fn has_writes_until(theirs: &[RangeState], own: &RangeState, time: Timestamp) ->
     own.coverage.clock.is_empty() || shared().next().is_some() && shared().all(has_writes)
 }
 
-/// Returns the silent members for which this node's bootstrap or the pending shard map waits.
+/// Returns the unreachable members that hold up this node's bootstrap or the activation of the
+/// pending shard map.
 pub(crate) fn awaited_members(peers: &Peers, bootstrap: &Bootstrap) -> BTreeSet<Member> {
     let pending = peers.cluster().newest_map();
     let stranded = peers.stranded_slots();

@@ -1,5 +1,5 @@
-//! Makes replicas agree again after old data returns, for example with a forgotten node, a disk or
-//! a snapshot (protocol §8).
+//! Makes replicas agree again after old data returns, for example when a forgotten node rejoins, or
+//! a node starts from an old disk or snapshot (protocol §8).
 //!
 //! An old write may arrive after its key was deleted. One replica may still hold the tombstone and
 //! reject the write, while another has collected the tombstone and accepts it. The two then have
@@ -12,7 +12,8 @@
 //! all replicas have applied the same writes. Each replica that knows the mark then makes one full
 //! repair with each other owner of its slots.
 //!
-//! Invariant: a mark counts as settled only after full repairs that began when it was stable.
+//! Invariant: a mark counts as settled only after full repairs that began after the stable
+//! watermark had reached the mark.
 
 use std::collections::BTreeMap;
 
@@ -92,9 +93,9 @@ impl Merging {
         self.unmarked_return = self.unmarked_return.max(Some(kind));
     }
 
-    /// Records that the replica's slots have changed. From then on, a peer's GC horizon that is
-    /// ahead of this replica no longer indicates an old checkpoint, because that is normal for new
-    /// slots.
+    /// Records that the replica's slots have changed, and stops checking whether the replica has
+    /// restarted from an outdated checkpoint. That check looks for a peer whose GC horizon is ahead
+    /// of this replica, which is normal for new slots.
     pub(crate) fn record_new_slots(&mut self) {
         self.unmarked_return
             .take_if(|it| *it == RejoinKind::FromDisk);
@@ -102,8 +103,8 @@ impl Merging {
 
     /// Schedules a comparison of all data (sets the merge mark) if the cluster had stopped waiting
     /// for this replica, or if the replica has restarted below the GC horizon of the heartbeat's
-    /// sender. The replica may then hold a key that the peer has collected. `closed` is the latest
-    /// time that any watermark may have passed.
+    /// sender. The replica may then hold a key that the peer has collected. `closed` is an upper
+    /// bound on the watermarks of all members.
     pub(crate) fn inspect_return(
         &mut self,
         slots: &HeldSlots,
@@ -136,8 +137,8 @@ impl Merging {
     }
 
     /// Returns the time at which old data last returned to the cluster, if this replica has not
-    /// finished comparing its data with the other owners since. Otherwise returns `None`, so a peer
-    /// that copies this replica's data does not repeat the comparison.
+    /// finished comparing its data with the other owners since. Returns `None` if no such
+    /// comparison is pending.
     pub(crate) fn pending(&self) -> Option<Timestamp> {
         let MergeMarks { latest, settled } = self.marks;
         (latest > settled).then_some(latest)
@@ -148,8 +149,8 @@ impl Merging {
     /// hold only writes that are new to this replica.
     ///
     /// `has_missed_deletes` is true if the peer may have collected tombstones that this replica
-    /// never applied. A new mark is later than `closed`, the latest time that any watermark may
-    /// have passed.
+    /// never applied. A new mark is later than `closed`, which is an upper bound on the watermarks
+    /// of all members.
     pub(super) fn inspect_page(
         &mut self,
         peers: &Peers,
@@ -177,8 +178,8 @@ impl Merging {
     /// waiting for a write that only this replica has. That owner would set the mark itself when it
     /// fetches the write, but may stop before it tells the other owners.
     ///
-    /// The heartbeat's clocks must have all their entries. `closed` is the latest time that any
-    /// watermark may have passed.
+    /// The heartbeat's clocks must have all their entries. `closed` is an upper bound on the
+    /// watermarks of all members.
     pub(crate) fn inspect_heartbeat(
         &mut self,
         peers: &Peers,
@@ -338,9 +339,8 @@ fn is_late(slots: &HeldSlots, write: &Write) -> bool {
     let is_late = |id: WriteId| Some(id.timestamp) <= watermark;
     match write.version.content.cell_changes() {
         None => is_late(write.id()),
-        // Each cell is judged by its first write. For a counter's running total, the first
-        // increment decides whether a PUT or DELETE erases the total, however recent the last
-        // increment is.
+        // A cell is late if its first write is late, even if its last write is recent. For example,
+        // a counter's first increment decides whether a PUT or DELETE erases the running total.
         Some(changes) => (changes.iter())
             .any(|change| matches!(change, CellChange::Set(cell) if is_late(cell.first_id()))),
     }

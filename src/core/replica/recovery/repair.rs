@@ -2,12 +2,12 @@
 //! does not cover (protocol §4).
 //!
 //! A replica uses repairs to copy its initial data or new slots, and to catch up after a partition
-//! or a lost push. Repairs also spread old data that returns to the cluster. A response holds all
-//! missing writes for the first of the requested slots, as many slots as fit. The replica applies
-//! it at once and then requests the remaining slots.
+//! or a lost push. Repairs also spread old data that returns to the cluster. A response covers as
+//! many of the requested slots as fit, in order, and holds all their missing writes. The replica
+//! applies the response at once and then requests the remaining slots.
 //!
-//! A request has no time limit here. The caller must report the end of every request, and fails one
-//! that makes no progress.
+//! This module has no timeouts. The caller must report the end of every request, and must fail a
+//! request that makes no progress.
 //!
 //! A replica never applies a write that its clock covers, so a deleted value cannot return.
 //!
@@ -413,8 +413,8 @@ impl Replica {
         self.levels.learn_from(&page.writes);
         self.time.observe(&page.writes);
         self.look_for_returning_data(&page, now);
-        // With this mark, the store can reset its watches before it applies old data that has
-        // returned to the cluster.
+        // The merge mark tells the store that old data has returned to the cluster. The store can
+        // then reset its watches before it applies that data.
         page.merge_mark = self.merging.marks().latest;
         page.previous_states = self.slots.assigned().iter().cloned().collect();
         let repaired = self.slots.merge_page(&page);
@@ -449,7 +449,7 @@ impl Replica {
             .inspect_page(&self.peers, &self.slots, page, has_missed, closed);
     }
 
-    /// Returns the latest time that any watermark may have passed.
+    /// Returns an upper bound on the watermarks of all members.
     pub(crate) fn possibly_closed_upto(&self, now: Millis) -> Timestamp {
         // Watermarks trail the slowest member's clock.
         let slowest_ms = self

@@ -1,13 +1,14 @@
 //! Decides whether a snapshot is complete enough for a backup (protocol §17).
 //!
-//! A replica cannot tell alone that it is behind: after a pause or a partition, its last heartbeats
-//! look as good as fresh ones. An export therefore starts with a [`Survey`], in which every
-//! reachable member reports its vector clocks. It then accepts only snapshots whose clocks cover
-//! all of them.
+//! A replica cannot tell by itself that it is behind: after a pause or a partition, the last
+//! heartbeats that it received may seem current. An export therefore starts with a [`Survey`], in
+//! which every reachable member reports its vector clocks. It then accepts only snapshots whose
+//! clocks cover all of them.
 //!
-//! Client metadata cannot express this requirement. It names old writes by a watermark, which also
-//! passes writes that a replica lacks, and its entries apply to a whole shard range, although a
-//! write may have survived in only some slots.
+//! A client's causal metadata cannot express this requirement, for two reasons. It summarizes old
+//! writes by a watermark, and a watermark can advance past writes that a replica lacks. Also, each
+//! of its entries applies to a whole shard range, although a write may have survived in only some
+//! slots.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,8 @@ use crate::core::id::writer::Member;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::envelope::{EnvelopeIdentity, OpenedPacket};
 
-/// Vector clocks with all their entries, each for one set of slots. The sets may overlap.
+/// A summary of applied writes: a list of slot sets, each with its complete vector clock. The slot
+/// sets may overlap.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AppliedWrites(Vec<(SlotSet, Clock)>);
 
@@ -49,7 +51,8 @@ impl AppliedWrites {
     }
 }
 
-/// One node's answer to a survey: its identity, the members that it knows, and its writes.
+/// One node's answer to the survey that precedes an export: the node's identity, the members that
+/// it knows, and its vector clocks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
     /// The node's cluster name and address.

@@ -1,5 +1,5 @@
-//! Begins and ends checkpoints, and watches the disk (protocol §14). Without a data directory
-//! nothing here has any effect.
+//! Begins and ends checkpoints, and watches the disk (protocol §14). This module does nothing if
+//! the node has no data directory.
 
 use super::Step;
 use crate::core::Millis;
@@ -33,7 +33,7 @@ impl<R: Replies> Step<'_, R> {
         }
     }
 
-    /// Persists the clocks and watermarks of a tick.
+    /// Persists the vector clocks and watermarks that a tick has advanced.
     ///
     /// Peers wait for these values, and heartbeats report them only once they are on disk. So while
     /// some member may still lack a write, every tick requests a checkpoint. Otherwise a checkpoint

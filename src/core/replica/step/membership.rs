@@ -1,4 +1,5 @@
-//! Changes of the membership, of the node's own status, and of the level.
+//! Handles changes of the membership, of the node's own status, and of the level (the set of write
+//! kinds in use).
 
 use super::Step;
 use crate::core::id::writer::Member;
@@ -57,7 +58,7 @@ impl<R: Replies> Step<'_, R> {
         self.notify_gate(GateNotice::Closed, Remainder::AnnounceStop);
     }
 
-    /// Tells the membership and the peers if the bootstrap has ended, or has begun again.
+    /// Notifies the membership actor and the peers when the node's bootstrap ends or begins again.
     pub(super) fn announce_bootstrap(&mut self) {
         let is_bootstrapped = self.replica.is_bootstrapped();
         if self.replica.lifecycle.announce_bootstrap(is_bootstrapped) {

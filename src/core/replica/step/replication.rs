@@ -69,8 +69,8 @@ impl<R: Replies> Step<'_, R> {
         self.gather_changes();
     }
 
-    /// Claims room for a peer's writes. Returns false if the memory or the disk has no room for
-    /// their values.
+    /// Reserves disk space for a peer's writes. Returns false if the memory or the disk has no room
+    /// for their values.
     fn claim_room(&mut self, writes: &[Write]) -> bool {
         let contents = writes.iter().map(|it| &it.version.content);
         let sizes = contents.filter(|it| !it.only_removes()).map(Content::bytes);

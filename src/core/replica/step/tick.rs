@@ -1,4 +1,4 @@
-//! The periodic work, once per heartbeat interval (protocol §6).
+//! The replica's periodic work, which runs once per heartbeat interval (protocol §6).
 
 use super::Step;
 use crate::core::Millis;
@@ -23,8 +23,8 @@ impl<R: Replies> Step<'_, R> {
         let gc_horizon = self.replica.garbage.raise_horizon(due.collect_upto);
         let held_back_by = self.replica.peers.held_back_by();
         let is_held_back = held_back_by.is_some();
-        // An absent member can keep a key alive that has expired here only by changing its TTL. The
-        // cluster makes no such writes below `Level::Incarnations`.
+        // Expired keys are kept for an absent member only because that member may have extended
+        // their TTLs. TTL changes exist only from `Level::Incarnations` on.
         let has_touches = self.replica.level() >= Level::Incarnations;
         let cut = self.replica.retention.cut().filter(|_| has_touches);
         let round_trips = recipients

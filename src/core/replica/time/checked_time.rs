@@ -1,13 +1,14 @@
 //! The two times by which a node removes expired values (protocol §15, ADR 45).
 //!
-//! No wrong clock of a minority can move the *checked time*. While a majority of the members is
-//! reachable, it is the slowest of their clocks. Without one, it advances with the monotonic clock.
-//! Members that are away count towards the size of the cluster, or a group would become a majority
-//! by forgetting the others.
+//! The *checked time* cannot be advanced by wrong clocks at a minority of the members. While a
+//! majority is reachable, the checked time is the slowest of their clocks. Otherwise it advances
+//! with the monotonic clock. Members that are away still count towards the cluster's size, so that
+//! one side of a partition cannot become a majority by forgetting the other side.
 //!
-//! A start without a majority leaves the checked time behind, or at zero. The *presumed time* then
-//! continues from the wall time of that start. It may be wrong, so it justifies only the removal of
-//! a value whose whole time to live has passed since the start.
+//! If a node starts and cannot reach a majority, its checked time is outdated or zero. The node
+//! then uses the *presumed time*, which counts on from the wall time at the start. That time may be
+//! wrong, so a value is removed only if the node has been running for longer than the value's whole
+//! TTL.
 
 use crate::core::Millis;
 use crate::core::replica::peers::Peers;
@@ -27,8 +28,8 @@ impl Reading {
 }
 
 /// The two wall times up to which a node removes expired values. The *checked* time was confirmed
-/// by a majority of the members' clocks. The *presumed* time is the node's estimate without a
-/// majority.
+/// by a majority of the members' clocks. The *presumed* time is the node's own estimate, for use
+/// while no majority is reachable.
 #[derive(Debug, Default)]
 pub(crate) struct CheckedTime {
     /// The time that a majority of the members' clocks has confirmed; `None` until that first
@@ -57,10 +58,10 @@ impl CheckedTime {
         readings.map(|it| it.at(now)).max().unwrap_or(0)
     }
 
-    /// Returns the node's estimate of the time as an extra limit for the closed timestamp, if the
-    /// cluster has stopped waiting for some members and no majority is reachable. A member that is
-    /// merely down needs no such limit, because its last report already holds the closed timestamp
-    /// back.
+    /// Returns an extra upper limit for the closed timestamp: the node's estimate of the time. The
+    /// limit applies only if the cluster has stopped waiting for some members and no majority is
+    /// reachable. A member that is merely down needs no such limit, because its last report already
+    /// holds the closed timestamp back.
     pub(crate) fn closable_ms(&self, peers: &Peers, now: Millis) -> Option<u64> {
         (has_away_members(peers) && !has_majority(peers, now)).then(|| self.presumed_ms(now))
     }

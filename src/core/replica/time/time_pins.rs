@@ -1,8 +1,10 @@
-//! The times at which running transactions judge deadlines (protocol §15, ADR 44).
+//! Fixes (*pins*) the time at which each running transaction evaluates expiry (protocol §15,
+//! ADR 44).
 //!
-//! While a pin exists, the node reports no later wall time. To the cluster it then looks like a
-//! member with a slow clock, so no owner removes a value that the transaction can still see, or
-//! closes a timestamp at which the transaction could still extend a deadline.
+//! While a pin exists, the node's heartbeats report no wall time later than the pinned time. The
+//! other members thus see a node with a slow clock. As a result, no owner removes a value that the
+//! transaction can still see, or closes a timestamp at which the transaction could still extend a
+//! TTL.
 
 use std::sync::{Arc, Weak};
 

@@ -1,13 +1,14 @@
 //! Decides when a store evicts, and chooses the keys (protocol §25).
 //!
-//! The choice is CLOCK (Corbató, 1968). A hand moves through the evictable keys in the order of the
-//! key index. It spares a key that was used since its last visit, or is *hot* because some owner
-//! has read it lately, and takes any other. It takes a
-//! [cache lock](crate::core::store::layout::activity::cache_locks) only when the hot keys have
-//! cooled down and gone.
+//! Victims are chosen by the CLOCK algorithm (Corbató, 1968). Its hand moves through the evictable
+//! keys in the order of the key index. The hand spares a key that was used since the hand's last
+//! visit, or that is *hot* because some owner has read it recently. Any other key is evicted. A
+//! [cache lock](crate::core::store::layout::activity::cache_locks) is evicted last, once even the
+//! hot keys have lost their protection.
 //!
-//! All replicas of a shard reach the threshold with the same write, but only the one whose client
-//! made that write evicts at once. The others wait a moment for its evictions.
+//! The same write takes all replicas of a shard over the eviction threshold. Only the replica that
+//! accepted the write from a client evicts at once. The others wait briefly for that replica's
+//! evictions to arrive.
 //!
 //! The store only names the victims. The gate deletes them by ordinary replicated writes.
 
@@ -20,10 +21,11 @@ use crate::core::store::layout::activity::recent_use::SHARED_READS_MAX;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::KeyHash;
 
-/// A store that is above its eviction threshold through peers' writes waits this many ticks before
-/// it evicts. The peer that made the writes normally evicts first.
+/// If peers' writes have taken a store above its eviction threshold, the store waits this many
+/// ticks before it evicts. The peer that made the writes normally evicts first.
 const PATIENT_TICKS: u32 = 4;
-/// The most keys that one call chooses for eviction. Each eviction costs a write ID and a push.
+/// The maximum number of keys that one call chooses for eviction. Each eviction is a write that
+/// must be replicated.
 const VICTIMS_MAX: usize = 256;
 /// The read counts that protect recently read keys from eviction are halved once in this many
 /// ticks.
@@ -31,8 +33,9 @@ const COOLING_TICKS: u32 = 20;
 /// After this many passes over all evictable keys without a victim, eviction pauses until the next
 /// tick. Only recently read keys are left then, and the collection of tombstones will make room.
 const IDLE_REVOLUTIONS_MAX: u32 = 8;
-/// Cache entries that may be locks are evicted only after the read counts were halved this many
-/// times without a victim. By then even the most-read key has lost its protection.
+/// Cache entries that may be locks are evicted last. Each fruitless pass over the keys may halve
+/// the read counts that protect other keys. After this many halvings without a victim, even the
+/// most-read key is unprotected, and locks may be evicted too.
 const CACHE_LOCK_COOLINGS: u32 = 5;
 
 /// The event after which a store checks whether it must evict.
@@ -71,7 +74,8 @@ pub(crate) struct Eviction {
     session_bytes: u64,
     /// The passes over all evictable keys that have ended since the last victim or tick.
     idle_revolutions: u32,
-    /// How many passes since the last victim have halved the read counts.
+    /// The number of times that a pass over the keys has halved the read counts since a key was
+    /// last chosen for eviction.
     idle_coolings: u32,
     /// The bytes below the store's limit that evictions keep free for a coming reshard to fewer
     /// shards. Tombstones may use these bytes meanwhile.
@@ -106,8 +110,9 @@ impl Eviction {
         self.outage_began = is_any_down.then(|| self.outage_began.unwrap_or(now));
     }
 
-    /// Begins or ends a round of evictions. Returns true if the caller must
-    /// [choose victims](Self::choose_victims).
+    /// Starts evicting if the store is above its eviction threshold, and stops once the store is
+    /// down to its target size. Returns true if the caller must [choose
+    /// victims](Self::choose_victims).
     pub(crate) fn review(
         &mut self,
         store: &Store,

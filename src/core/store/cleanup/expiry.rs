@@ -62,8 +62,9 @@ fn keys_expiring_in(
 /// An incremental count of keys, which yields to other work between slots. Expired values that are
 /// not removed yet count as tombstones.
 ///
-/// The hashes are those of the moment at which the count began. Each slot's keys are counted at one
-/// moment, so concurrent changes leave the result between the counts before and after them.
+/// The hashes in the resulting summary date from the start of the count. Each slot is counted
+/// atomically, so under concurrent changes the result lies between the counts before and after
+/// those changes.
 #[derive(Debug)]
 pub struct KeyCensus {
     /// The result so far. It does not include the keys and tombstones of the `remaining` slots yet.
@@ -99,8 +100,8 @@ impl KeyCensus {
         {
             let data = store.contents().scan(slot);
             let hidden = data.hidden_keys(self.now).count();
-            // Charge extra work in a slot with patched keys, because only there does counting read
-            // each expired key.
+            // Count extra work only if the slot has patched keys. In any other slot, the expired
+            // keys are counted without reading them.
             if !data.cells.is_empty() {
                 store.meter().count_keys(hidden);
             }

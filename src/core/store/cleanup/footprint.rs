@@ -1,8 +1,9 @@
 //! Adapts the store to the resident memory of the process (protocol §24).
 //!
-//! When values change their size, the allocator keeps pages that are nearly empty. A pass that
-//! copies every value fills some of those pages, and frees the others. Evicting frees few of them,
-//! so the store first stops growing, and shrinks only slowly until writes have to wait.
+//! When values change their size, the heap becomes fragmented: the allocator keeps pages that are
+//! nearly empty. A defragmentation pass copies every value, which fills some of those pages and
+//! frees the others. Eviction frees few pages. Under memory pressure the store therefore first
+//! stops growing, and then shrinks slowly. It shrinks faster once writes are being refused.
 
 use crate::core::accounting::memory::{MemoryPressure, MemoryUse};
 use crate::core::sharding::placement::{SLOTS, Slot};
@@ -12,8 +13,9 @@ use crate::core::store::keyspace::Keyspace;
 /// defragments the values.
 #[derive(Debug, Default)]
 pub(crate) struct Footprint {
-    /// The size above which the store evicts because the process is short of memory; `None` without
-    /// that pressure. This size includes the slots that the store holds only for a reshard.
+    /// The size above which the store evicts because the process is short of memory; `None` if
+    /// there is enough memory. This size includes the slots that the store holds only for a
+    /// reshard.
     bytes_max: Option<u64>,
     is_short: bool,
     /// The next slot to defragment; `None` between passes.

@@ -1,9 +1,10 @@
-//! Evicts the evictable keys that a late write has reached (protocol §25).
+//! Drops an evictable key if an old write arrives that could undo a delete of that key (protocol
+//! §25).
 //!
-//! A version or cell is *late* for a replica whose GC horizon has passed its first write ID, and
-//! whose clock does not cover it. That replica may have collected a later tombstone of the key, so
-//! the write could bring back a deleted value. Dropping an evictable key is always allowed, so the
-//! store drops it.
+//! A version or cell is *late* for a replica if it was first written at or below the replica's GC
+//! horizon, and the replica's vector clock does not cover that write. That replica may have
+//! collected a later tombstone of the key, so the write could bring back a deleted value. Dropping
+//! an evictable key is always allowed, so the store drops it.
 
 use crate::core::clock::range_state::RangeState;
 use crate::core::id::Key;

@@ -3,12 +3,12 @@
 //! Only the slots of the active shard map count against the limit. The copies that a reshard makes
 //! are temporary, and a reshard is refused if the memory has no room for them.
 //!
-//! The budget lies below the limit, so that the cluster can forget a member that is down, and
-//! collect tombstones, before they leave no room for values.
+//! The tombstone budget is smaller than the limit. When the budget is used up, the cluster can stop
+//! waiting for a member that is down, and collect the tombstones before they crowd out the values.
 //!
-//! Evictable keys yield to all others: their bytes do not count when another key needs room. Their
-//! tombstones count only while they cannot be collected. When a partition heals and unites two full
-//! caches, the writes of other keys are therefore not refused.
+//! Evictable keys have the lowest priority: their bytes count as free when a non-evictable key
+//! needs room. Their tombstones count as used only while they cannot be collected. So when a
+//! partition heals and two full caches are merged, writes to non-evictable keys are not refused.
 
 use serde::{Deserialize, Serialize};
 
@@ -50,7 +50,7 @@ impl CacheShare {
 pub struct StoreLimits {
     /// The store is full when its owned slots hold this many bytes.
     pub bytes: u64,
-    /// The tombstone budget as a count. It applies in addition to the budget in bytes.
+    /// The budget for the number of tombstones. A separate budget limits their total size in bytes.
     pub tombstones: u64,
 }
 
@@ -89,7 +89,7 @@ impl FreeBytes {
 }
 
 impl StoreLimits {
-    /// Above this size, a store evicts.
+    /// Returns the size in bytes above which the store starts to evict keys.
     pub fn eviction_threshold(self) -> u64 {
         self.bytes - self.bytes / 10
     }
@@ -100,7 +100,7 @@ impl StoreLimits {
         Self { bytes, ..self }
     }
 
-    /// A round of evictions ends at this size.
+    /// Returns the size in bytes at which the store stops evicting, slightly below the threshold.
     pub fn eviction_target(self) -> u64 {
         self.eviction_threshold() - (self.bytes / 256).min(SLACK_MAX_BYTES)
     }
@@ -163,9 +163,9 @@ impl StoreUsage<'_> {
     /// Returns the bytes that count against the limit, minus the tombstones of evictable keys that
     /// are about to be collected.
     ///
-    /// The deduction is normally capped at half of the room above the eviction threshold, plus
-    /// `spare`, so that further evictions keep that room free. `spare` is the store's capacity
-    /// beyond `limits`.
+    /// The deduction is normally capped, so that eviction continues before such tombstones fill the
+    /// store. The cap is `spare` plus half the distance from the eviction threshold to the size at
+    /// which cache writes are refused. `spare` is the store's capacity beyond `limits`.
     pub(super) fn bytes_after_collection(&self, limits: StoreLimits, spare: u64) -> u64 {
         let headroom = limits.evictable_ceiling() - limits.eviction_threshold();
         let uncounted = self.collectable_bytes().min(spare + headroom / 2);
@@ -216,8 +216,9 @@ impl StoreUsage<'_> {
         }
         if self.is_memory_short {
             free.evictable = 0;
-            // A quarter of the reserve lets running transactions and scripts finish. That quarter
-            // is too little for a new transaction or script to rely on the reserve.
+            // Under memory pressure, offer only a quarter of the reserve (the margin beyond the
+            // store's limit). That is enough for running transactions and scripts to finish, but
+            // too little for new ones to rely on.
             free.evictable_in_group = free.evictable_in_group.min(free.reserve / 4);
             // Writes to other keys are refused only once the evictable keys are nearly gone.
             if reclaimable < limits.bytes / 16 {
@@ -281,9 +282,9 @@ impl StoreUsage<'_> {
         }
     }
 
-    /// Returns the budget for tombstones in bytes: a third of the room that the values which are
-    /// not evictable leave free, but at least a sixteenth of the limit. A third still leaves room
-    /// for writes when a partition heals and the store gets the tombstones of both sides.
+    /// Returns the budget for tombstones in bytes: a third of the space left by the non-evictable
+    /// values, but at least a sixteenth of the limit. A third still leaves room for writes when a
+    /// partition heals and the store gets the tombstones of both sides.
     fn tombstone_bytes_max(&self, limits: StoreLimits) -> u64 {
         let values = self.lasting_bytes();
         (limits.bytes.saturating_sub(values) / 3).max(limits.bytes.div_ceil(16))

@@ -1,8 +1,10 @@
-//! Removes expired values while no majority has checked the node's clock (protocol §15, ADR 45).
+//! Removes expired values while no majority of the members has confirmed the node's wall clock
+//! (protocol §15, ADR 45).
 //!
-//! A value whose whole time to live has passed since the node's start has expired, even if that
-//! clock is wrong. The other values keep their slots due, so the queue of slots cannot find the
-//! next one. A pass therefore visits all due slots, and then rests in proportion to its work.
+//! If the node has been running for longer than a value's whole TTL, that value has expired even if
+//! the clock is wrong. Values with longer TTLs must stay. Their slots therefore remain at the front
+//! of the expiry queue, and the queue cannot point to the next removable value. Instead, a pass
+//! scans all slots with due values, and then pauses for a time proportional to its work.
 
 use super::expiry::slots_expiring_by;
 use crate::core::accounting::schedule::Cleanup;
@@ -13,7 +15,8 @@ use crate::core::store::keyspace::Keyspace;
 use crate::core::store::layout::contents::Contents;
 use crate::core::store::layout::table::Row;
 
-/// The average work for each tick that the search for expired values may take, counted in keys.
+/// The rate limit of the search for expired values: on average, it may do the work of visiting this
+/// many keys per tick.
 const SEARCH_PER_TICK: u64 = 10_000;
 
 /// The rule for removing expired values while no majority has confirmed this node's clock. A value

@@ -5,8 +5,8 @@
 //! the highest timestamp of the stable watermark. The store does the same ahead of time. A pruned
 //! version has an empty clock, and the `base` of the latest watermark that the store was given.
 //!
-//! The store prunes only versions that are stable themselves. A response that observes such a
-//! version gets that `base` in any case, so pruning does not change it. Repairs and the log carry
+//! The store prunes only versions that are stable themselves. A response that includes such a
+//! version would get that `base` anyway, so pruning changes no response. Repairs and the log carry
 //! the `base` in place of the clock. Write IDs, and therefore digests, are not affected.
 
 use std::hint::black_box;
@@ -37,8 +37,8 @@ pub(crate) struct PruningPass {
 }
 
 impl PruningPass {
-    /// Drops the stable dependencies in further slots until the work budget is spent, if a pass is
-    /// in progress or due.
+    /// Continues the pass that frees stable dependencies, slot by slot, until the work budget is
+    /// spent. Does nothing if no pass is in progress and the next one is not due yet.
     pub(crate) fn advance(
         &mut self,
         keyspace: &mut Keyspace,

@@ -1,8 +1,8 @@
 //! The tombstones that stay below the GC horizon for a member that is away (protocol §8).
 //!
-//! These tombstones have queues of their own. In the ledger's queues, their slots would be due in
-//! every step. Only a scan of a slot counts them again, so a key that is overwritten stays counted
-//! until the next scan.
+//! These tombstones have their own queues. If they stayed in the ledger's queues, the collector
+//! would revisit their slots in every step. Their counts are updated only when a slot is scanned,
+//! so the tombstone of an overwritten key stays counted until the next scan.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,8 @@ pub(crate) enum KeepRule {
 }
 
 impl KeepRule {
-    /// Returns the rule for one key.
+    /// Returns the rule that applies to `key`. This is `Nothing` if the key's prefix exempts it
+    /// from `self`, and otherwise `self`.
     pub(super) fn for_key(self, key: &Key, contents: &Contents) -> Self {
         match self {
             Self::Nothing => Self::Nothing,
@@ -70,12 +71,13 @@ pub(crate) struct RetainedTombstones {
 }
 
 impl RetainedTombstones {
-    /// Returns the sizes of the kept keys that have expired.
+    /// Returns the number and the bytes of the retained tombstones that expired values have left.
     pub(crate) fn expired(&self) -> TombstoneSizes {
         self.expired
     }
 
-    /// Returns the slots with kept tombstones that `rule` would not keep.
+    /// Returns the queue of slots with retained tombstones that could be dropped by switching to
+    /// the stricter `rule`.
     pub(crate) fn queue(&self, cleanup: Cleanup, rule: KeepRule) -> &SlotQueue {
         match rule {
             KeepRule::Unassigned => &self.assigned,

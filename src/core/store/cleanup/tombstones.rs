@@ -1,18 +1,20 @@
 //! The collection of tombstones (protocol §6 and §8).
 //!
-//! A tombstone below the GC horizon can normally go, because every older write has arrived. A
-//! member that is away may still hold such writes. Two kinds of tombstone therefore outlast the
-//! horizon until those writes can no longer arrive:
+//! A tombstone below the GC horizon can normally be discarded, because every older write has
+//! arrived. A member that is away may still hold such writes. Two kinds of tombstone therefore
+//! outlast the horizon until those writes can no longer arrive:
 //!
-//! - Those of DELETEs and removed parts must suppress the member's older writes. They get half of
-//!   the budget. Those in keys that are assigned to a site, such as job queues, go first, or
-//!   finished jobs would displace every logout.
-//! - Expired keys that began before the member left (the *cut*) stay, because the member may have
-//!   extended their deadlines. They count as values.
+//! - The tombstones of DELETEs and of removed fields or members, which must suppress the absent
+//!   member's older writes. They may use half of the tombstone budget. If they exceed it, those in
+//!   keys that belong to one site, such as job queues, are dropped first. Otherwise the tombstones
+//!   of finished jobs would displace those of logouts.
+//! - The tombstones of expired keys that were created before the member left (the *cut*), because
+//!   the member may have extended their TTLs. For the store's limits, they count as values.
 //!
-//! Other expired keys go as usual: their number is the reason why the cluster stopped waiting for
-//! the member. So do the tombstones of list and stream elements, and those of evictable keys, which
-//! `late_writes` protects instead.
+//! The tombstones of other expired keys are collected as usual, since freeing them is why the
+//! cluster stopped waiting for the member. The same holds for the tombstones of list and stream
+//! elements, and for those of evictable keys. The `late_writes` module protects evictable keys
+//! instead.
 
 use super::limits::{StoreLimits, StoreUsage};
 use super::retained_tombstones::{KeepRule, RetainedTombstones};
@@ -29,7 +31,7 @@ use crate::core::store::layout::patched_key::PatchedKey;
 /// Whether the store must keep the tombstones of DELETEs below the GC horizon, and why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DeleteRetention {
-    /// No member is away, and all owners have the writes of those that were.
+    /// No member is away, and all owners have the writes of the members that have returned.
     #[default]
     Unneeded,
     /// The cluster has stopped waiting for a member, which may return with older writes.
@@ -194,8 +196,8 @@ fn collect_in(
         .total()
         .saturating_add(allowance as u64);
     for (due_at, key, garbage) in oldest {
-        // Finish this garbage before starting on the next. A large key is swept incrementally, and
-        // remembers the position of only one sweep.
+        // Remove all cells of this item before starting on the next item. A large key's cells are
+        // removed in batches, and the key remembers the position of only one such removal.
         while let Some(swept) = keyspace.sweep(&key, &garbage, due_at) {
             count += swept;
             if count >= count_max || keyspace.contents().meter.total() >= work_max {

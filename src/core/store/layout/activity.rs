@@ -1,4 +1,4 @@
-//! Records of recent reads and writes. None of them is persisted.
+//! In-memory records of recent reads and writes. None of them is persisted. The child modules are:
 //!
 //! - `recent_use` and `cache_locks` tell the eviction which keys to spare.
 //! - `changed_keys` and `recent_deletes` tell watches and blocked commands what has changed.

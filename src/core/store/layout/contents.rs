@@ -1,10 +1,11 @@
 //! The state of a store that readers need, and the lookups in it.
 //!
 //! The `keyspace` module owns the [`Contents`], and lends them only by shared reference. A reader
-//! can therefore change only the meter, the use bits and the cache of merged values.
+//! can therefore change only the work meter, the record of recently used keys and the cache of
+//! merged values.
 //!
-//! A slot stores its cells apart from its versions. For a key without cells, they usually cost only
-//! a test for an empty vector.
+//! A slot stores its cells separately from its versions. Looking for the cells of a key that has
+//! none usually costs only a test for an empty vector.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -167,8 +168,9 @@ impl Contents {
         self.after_collections(cells.read(key, version.as_ref(), id, now, detail, merge))
     }
 
-    /// Makes `state` depend on all writes up to the latest collected tombstone. The reader thus
-    /// also depends on removals of cells whose tombstones are gone.
+    /// Makes `state` depend on all writes up to the latest garbage-collected tombstone. A client
+    /// that reads `state` may have observed the removal of a cell, and must depend on that removal
+    /// even if its tombstone is gone.
     fn after_collections(&self, mut state: Version) -> Version {
         let deps = Arc::make_mut(&mut state.deps);
         deps.base = deps.base.max(self.recent_deletes.collected_upto());
@@ -235,7 +237,8 @@ impl Contents {
             .spans(key, fingerprint(key, id), parse)
     }
 
-    /// Returns the key's cells, or an empty set of cells over its version.
+    /// Returns the key's cells. If the key has none, returns an empty set of cells that builds on
+    /// the key's current version.
     pub(crate) fn cells_or_none(&self, key: &Key) -> Cow<'_, KeyCells> {
         let none = || Cow::Owned(self.cells_over_version(key));
         self.patched(key).map_or_else(none, PatchedKey::cells)
@@ -268,7 +271,8 @@ impl Contents {
         }
     }
 
-    /// Like [`Contents::read`], for a client. A hit protects the key from eviction.
+    /// Like [`Contents::read`], but for a client's read. If the key has a value, also marks the key
+    /// as recently used, which protects it from eviction.
     pub(crate) fn read_value(&self, key: &Key, now: Timestamp) -> Option<Version> {
         let state = self.read(key, now, Detail::Value)?;
         self.note_read(key, &state, now);
@@ -295,8 +299,8 @@ impl Contents {
             .filter(|_| self.ledger.evictable.contains(key))
     }
 
-    /// Reads the memory that writes to these keys will need. The reads of each loop are independent
-    /// of each other, so the CPU overlaps their cache misses.
+    /// Prefetches the memory that writes to these keys will need. The reads of each loop are
+    /// independent of each other, so the CPU overlaps their cache misses.
     pub(crate) fn preload(&self, hashes: &[KeyHash]) {
         for hash in hashes {
             self.table(*hash).preload(*hash);

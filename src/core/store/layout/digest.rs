@@ -1,4 +1,5 @@
-//! The digest: a hash of the values, without those that expire before a cutoff (protocol §4).
+//! Computes the store's digest, a hash by which replicas compare their values. It omits the values
+//! that expire before a cutoff time (protocol §4).
 //!
 //! The slots' summaries maintain the hash for one cutoff, so a digest costs nothing while its
 //! cutoff stays the same. A new cutoff comes once a minute, and a job then updates the slots one by
@@ -13,8 +14,8 @@ use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::fingerprint;
 
-/// Returns a hash of the values in `slots`, without those that expire before `cutoff`. Must scan
-/// each slot whose running hash is for another cutoff.
+/// Returns a hash of the values in `slots`, omitting those that expire before `cutoff`. Each slot
+/// maintains its hash for one cutoff. A slot whose cutoff is not `cutoff` may need a scan.
 pub(crate) fn of(contents: &Contents, slots: &SlotSet, cutoff: Timestamp) -> u64 {
     let summary = contents.summary_of(slots);
     let maintained = summary.hash.wrapping_add(summary.expiring_hash);

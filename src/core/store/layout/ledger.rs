@@ -50,8 +50,9 @@ impl DigestCutoff {
         self.next_slot == SLOTS && self.new == cutoff
     }
 
-    /// Returns the next slot whose hash must be updated, and the cutoff to use for it. If a pass
-    /// for an earlier cutoff is unfinished, it is completed before the pass for `target` begins.
+    /// Returns the next slot whose hash must be updated, and the cutoff to use for it. An
+    /// unfinished pass over the slots continues with its own cutoff. Only the next pass uses
+    /// `target`.
     pub(crate) fn next_move(&mut self, target: Timestamp) -> (Slot, Timestamp) {
         if self.next_slot == SLOTS {
             *self = Self {

@@ -41,8 +41,8 @@ pub enum KeyOrder {
     /// From the greatest key to the least.
     Descending,
     /// Slot by slot, and ascending within each slot. This follows the keys' layout in memory, but
-    /// examines all keys of the store, whatever the prefix. Only a node at level 4 may ask for this
-    /// order.
+    /// examines all keys of the store, whatever the prefix. A node may request this order only once
+    /// the cluster has reached level 4.
     BySlot,
 }
 
@@ -66,8 +66,8 @@ pub(crate) struct KeyIndex {
     keys: Option<SortedKeys>,
     /// The keys that were added or removed during the build, and that `keys` does not reflect yet.
     changed: Vec<Key>,
-    /// The next key for the pass that removes released slots' entries from the index; `None` if no
-    /// pass is needed.
+    /// After slots have left the store, a background pass removes their keys from the index. This
+    /// is the key at which that pass continues; `None` if no pass is needed.
     sweep_from: Option<Key>,
 }
 
@@ -116,7 +116,8 @@ impl KeyIndex {
     }
 }
 
-/// Returns the least text that sorts after every text with `prefix`, if there is one.
+/// Returns the smallest string that sorts after every string that starts with `prefix`, if there is
+/// one.
 fn first_text_beyond(prefix: &str) -> Option<String> {
     let mut text = prefix.trim_end_matches(char::MAX).to_owned();
     let next = (text.pop()?..=char::MAX).nth(1)?;

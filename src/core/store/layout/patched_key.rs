@@ -1,9 +1,10 @@
-//! A key with cells, as the store keeps it between changes.
+//! The in-memory representation of a key that has cells. A small, idle key is packed to save
+//! memory.
 //!
-//! Only this module knows that layout. [`KeyCells`] is the working form, which has the rules. Other
-//! modules borrow it for one read through [`PatchedKey::cells`], or for one change through
-//! [`PatchedKey::edit`], and cannot assume that the key is stored in that form. The facts that
-//! scans and the ledger need of many keys have methods of their own.
+//! Only this module knows whether a key is packed. [`KeyCells`] is the unpacked *working form*,
+//! which implements the merge rules. Other modules borrow that form for one read through
+//! [`PatchedKey::cells`], or for one change through [`PatchedKey::edit`]. Properties that scans and
+//! the ledger need for many keys have their own methods, which usually avoid unpacking.
 
 use std::borrow::Cow;
 
@@ -59,8 +60,8 @@ impl PatchedKey {
         result
     }
 
-    /// See [`KeyCells::apply`]. A key with only a Redis string, such as a session, usually takes a
-    /// new value or deadline without being unpacked.
+    /// Applies a patch to the key; see [`KeyCells::apply`]. If the key holds only a Redis string,
+    /// such as a session, its value or deadline is usually updated in place without unpacking.
     pub(crate) fn apply(
         &mut self,
         changes: &[CellChange],
@@ -102,7 +103,8 @@ impl PatchedKey {
         }
     }
 
-    /// Moves a packed key to new allocations, and returns the bytes of a copied string.
+    /// Defragments a packed key by moving it to new allocations. Returns the number of copied bytes
+    /// for a Redis string, and zero for any other key.
     pub(crate) fn reallocate(&mut self) -> usize {
         match &mut self.form {
             Form::Working(_) => {}
@@ -112,8 +114,8 @@ impl PatchedKey {
         0
     }
 
-    /// Drops the stable dependencies of the cells up to `gc_horizon`; one `base` timestamp replaces
-    /// them. Returns a summary with the freed bytes.
+    /// Frees the stable dependencies of the cells that were written at or before `gc_horizon`. A
+    /// single `base` timestamp replaces those dependencies. Returns a summary with the freed bytes.
     pub(crate) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> StoreSummary {
         let bytes = match &mut self.form {
             Form::Working(cells) => cells.prune(gc_horizon, stable),
@@ -164,8 +166,8 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the memory that the key counts in the cache of unpacked keys. It is zero for a key
-    /// that is packed or large.
+    /// Returns the bytes that the key counts against the limit of the cache of unpacked keys. The
+    /// result is zero for a key that is packed or large.
     pub(crate) fn busy_weight(&self) -> usize {
         let busy = self.as_working().filter(|it| it.is_small());
         busy.map_or(0, KeyCells::working_weight)
@@ -189,7 +191,7 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the latest timestamp of any TTL override, and of any patch that was applied.
+    /// Returns the latest timestamp among the key's TTL overrides and applied patches.
     pub(crate) fn newest(&self) -> Option<Timestamp> {
         match &self.form {
             Form::Working(cells) => cells.newest().map(|id| id.timestamp),
@@ -198,7 +200,8 @@ impl PatchedKey {
         }
     }
 
-    /// Returns the time from which the key is absent.
+    /// Returns the time at which the key expires: zero if it has no value, and `Timestamp::MAX` if
+    /// it never expires.
     pub(crate) fn live_until(&self) -> Timestamp {
         match &self.form {
             Form::Working(cells) => cells.live_until(),

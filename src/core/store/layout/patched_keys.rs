@@ -1,7 +1,7 @@
-//! The keys of one slot that have cells, in a sorted vector.
+//! A sorted vector of those keys in one slot that have cells.
 //!
-//! A binary search would miss the CPU's cache at each key that it compares. A lookup therefore
-//! scans short hashes of the keys, which lie side by side.
+//! A binary search would cause a CPU cache miss at each comparison. A lookup therefore scans a
+//! contiguous array of 16-bit key hashes instead.
 
 use std::ops::BitOr;
 

@@ -1,4 +1,4 @@
-//! The keys of one slot: their versions, and beside them the cells of those that were patched.
+//! The contents of one slot: the current version of each key, and the cells of the patched keys.
 
 use std::sync::Arc;
 
@@ -43,8 +43,8 @@ impl SlotData {
         self.cells.is_empty() || self.cells.get(key).is_none()
     }
 
-    /// Returns the earliest time at which `cleanup` is due. For a key with cells, the cells' times
-    /// include the cleanup time of the key's version.
+    /// Returns the earliest time at which `cleanup` is due. The versions of keys with cells are
+    /// skipped, because the due times of those cells already account for the version.
     pub(crate) fn next_due(&self, cleanup: Cleanup) -> Timestamp {
         let plain = self.versions.next_due(cleanup, |key| self.is_plain(key));
         plain.min(self.cells.next_due(cleanup))

@@ -1,4 +1,4 @@
-//! The store's keys in byte order, in about twelve bytes for each.
+//! An index of the store's keys in byte order, which takes about twelve bytes per key.
 //!
 //! The keys are divided into short *runs*. A run holds only the hashes of its keys, in no useful
 //! order. A reader looks each hash up in its slot, and sorts the keys that it finds. Adding or

@@ -1,12 +1,12 @@
 //! The requester's side of repairing a key that is too large for one page (protocol §4, ADR 38).
 //!
-//! Such a page is *open*: the key's cells follow in *fragments*. They go into a *staged* copy of
-//! the key, which no reader sees. The copy also receives the key's own changes, and replaces the
-//! key when the page is applied. It shares the unchanged cells with the key. Expiry and pruning
-//! catch up with it afterwards.
+//! The page omits the key's cells, which follow in *fragments*. The fragments are applied to a
+//! *staged* copy of the key, which no reader sees. Concurrent writes to the key are applied to the
+//! copy too, and the copy replaces the key when the page is applied. The two share their unchanged
+//! cells. Expiry and dependency pruning reach the copy only after it has replaced the key.
 //!
-//! Invariant: up to the name that the fragments have reached, the copy has the cells that the key
-//! would have if the whole page were applied now.
+//! Invariant: fragments arrive in the order of cell names. Up to the last name received, the copy
+//! has the cells that the key would have if the whole page were applied now.
 
 use serde::{Deserialize, Serialize};
 
@@ -78,10 +78,10 @@ pub(crate) struct StagedKey {
     pub(crate) peer: RangeState,
     full: bool,
     progress: StagingProgress,
-    /// True once a fragment has contained a TTL override or a Redis string's cell. The fragments,
-    /// and not the page, then list all cells of these two kinds.
+    /// True once a fragment has contained a TTL override or a Redis string's cell. That shows that
+    /// the sender puts all cells of these two kinds into the fragments, instead of into the page.
     has_incarnations: bool,
-    /// True if a fragment has brought a cell.
+    /// True if a fragment has added or changed a cell of the copy.
     pub(crate) has_additions: bool,
     /// True if the copy may lack a cell that the key has.
     pub(crate) has_removals: bool,
@@ -149,9 +149,9 @@ impl StagedKey {
         }
     }
 
-    /// True if a full repair must not apply `change`, a delayed write, to the hidden copy. The peer
-    /// had already applied the change, and a fragment has covered its cell. The peer may have
-    /// removed that cell since, and collected the tombstone.
+    /// True if `change`, a delayed write, must not be applied to the hidden copy during a full
+    /// repair. This holds if the peer had already applied the change, and the fragment for its cell
+    /// has arrived. The peer may have deleted that cell since, and the change would bring it back.
     fn is_settled(&self, change: &CellChange) -> bool {
         self.full
             && change.cell().is_some_and(|cell| {
@@ -189,8 +189,9 @@ impl Staging {
                         has_additions: false,
                         has_removals: false,
                     };
-                    // Apply the page's writes before the fragments. A new version that came after
-                    // the fragments would make the copy recount all its cells.
+                    // Apply the page's writes before the fragments arrive, while that is still
+                    // cheap. Setting a new version afterwards would make the copy recount all the
+                    // fetched cells.
                     for write in writes.iter().filter(|it| it.key == key) {
                         staged.follow(write);
                     }

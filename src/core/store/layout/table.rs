@@ -47,7 +47,7 @@ impl KeyHash {
         slot_of_hash(self.0)
     }
 
-    /// Returns the lowest bits, which are independent of the slot.
+    /// Returns the lowest 32 bits of the hash, which are independent of the slot.
     #[expect(
         clippy::cast_possible_truncation,
         reason = "the high bits are not needed"
@@ -161,7 +161,8 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// Returns the expiry deadline of the value, or of the value that this tombstone replaced.
+    /// Returns the value's expiry deadline. For the tombstone of an expired value, returns the
+    /// deadline at which that value expired.
     pub(crate) fn deadline(self) -> Option<Timestamp> {
         let has_deadline = self.mark.is_set() && !self.mark.is_for(Cleanup::CollectDeleted);
         has_deadline.then(|| self.mark.time())
@@ -269,7 +270,8 @@ impl VersionTable {
         rows
     }
 
-    /// Returns the rows whose `cleanup` is due at or before `upto`. Reads no other record.
+    /// Returns the rows whose `cleanup` is due at or before `upto`. Scans only the compact `marks`
+    /// vector, and loads just the records whose mark matches.
     pub(crate) fn due(&self, cleanup: Cleanup, upto: Timestamp) -> impl Iterator<Item = Row<'_>> {
         let marks = (0..).zip(&self.marks);
         let due = marks.filter(move |(_, mark)| mark.is_for(cleanup) && mark.time() <= upto);
@@ -292,8 +294,8 @@ impl VersionTable {
         first
     }
 
-    /// Starts to load the parts of the table that a lookup needs first. The CPU overlaps these
-    /// cache misses, whereas a lookup would wait for one after the other.
+    /// Prefetches the parts of the table that a lookup needs first. The CPU overlaps these cache
+    /// misses, whereas a lookup would wait for one after the other.
     pub(crate) fn preload(&self, hash: KeyHash) {
         self.records.preload();
         black_box(self.unpruned.iter_hash(hash.within_slot()));
@@ -390,8 +392,8 @@ impl VersionTable {
         position
     }
 
-    /// Sets the value and the deadline in the record of a PUT. Without a value, the record becomes
-    /// the tombstone of an expired value.
+    /// Sets the value and the deadline in the record of a PUT. If `value` is `None`, the record
+    /// becomes the tombstone of an expired value.
     pub(crate) fn set_content(
         &mut self,
         position: RecordIndex,
@@ -407,7 +409,8 @@ impl VersionTable {
         self.set_mark(position as usize, mark);
     }
 
-    /// Moves the values to new allocations, and returns the number of copied bytes.
+    /// Defragments the values by moving them to new allocations. Returns the number of copied
+    /// bytes.
     pub(crate) fn reallocate(&mut self) -> usize {
         (0..self.len())
             .map(|index| self.records[index].value.reallocate())

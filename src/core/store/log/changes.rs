@@ -32,7 +32,7 @@ pub(crate) enum StoredChange<'a> {
     Remove(Key),
     /// Removes all keys of these slots.
     Clear(SlotSet),
-    /// Removes a cell without leaving a tombstone. Only from format 3 on.
+    /// Removes a cell without leaving a tombstone. This variant exists from disk format 3 on.
     RemoveCell(Key, CellName),
 }
 
@@ -76,13 +76,14 @@ pub struct StoreChanges {
     /// For each writer, the timestamp of its latest garbage-collected tombstone at the end of this
     /// batch.
     pub collected: Clock,
-    /// If the log grows beyond this size, the log is far larger than the store's data. The log must
-    /// then report its [`LogUsage`] so that compaction catches up.
+    /// The log size in bytes above which the log counts as far larger than the store's data. Above
+    /// this size, the log must report its [`LogUsage`], which triggers extra compaction.
     pub log_bytes_max: u64,
 }
 
 impl StoreChanges {
-    /// Removes and returns the encoded changes. That takes long if they include a large key.
+    /// Removes and returns the encoded changes. This call is slow if the batch includes a large
+    /// key, because large keys are encoded only here.
     pub fn take_bytes(&mut self) -> Vec<u8> {
         let encoded = std::mem::take(&mut self.bytes);
         if self.deferred.is_empty() {
@@ -194,8 +195,9 @@ impl ChangeLog {
         changes
     }
 
-    /// Adds full copies of slots to the next batch, while compaction is further behind than one
-    /// call of [`ChangeLog::take`] can make up. Stops when the work budget is spent.
+    /// Catches up on log compaction by adding full copies of slots to the next batch. Continues
+    /// while compaction is further behind than one call of [`ChangeLog::take`] can make up, and
+    /// stops when the work budget is spent.
     pub(crate) fn compact(&mut self, contents: &Contents) {
         while !contents.meter.is_spent()
             && let Some(slots) = self

@@ -61,12 +61,12 @@ impl StoreReplay {
         self.0.keyspace.absorb(other.0.keyspace);
     }
 
-    /// Returns the state after the changes so far.
+    /// Returns the store, with the changes that have been replayed so far.
     pub fn store(&self) -> &Store {
         &self.0
     }
 
-    /// Ends the recovery.
+    /// Ends the recovery, and returns the rebuilt store.
     pub fn finish(self) -> Store {
         self.0
     }

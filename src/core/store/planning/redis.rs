@@ -1,7 +1,8 @@
-//! Plans the writes that Redis commands make: saves, edits and copies (ADR 46, ADR 47).
+//! Plans the writes that Redis commands make: SETs, edits of collections, and copies of keys
+//! (ADR 46, ADR 47).
 //!
 //! Such a write states an intention, such as "add these members". The key's owner chooses the PUT,
-//! DELETE, patch or touch that carries it out.
+//! DELETE, patch or TTL change that carries out the intention.
 
 use std::borrow::Cow;
 
@@ -19,8 +20,9 @@ use crate::core::store::repair::conflicts::is_cache_entry;
 use crate::core::write::Value;
 use crate::core::write::patch::PatchError;
 
-/// Records that a conditional write creates a cache entry which may be a lock, or that a DELETE
-/// releases one. The write's condition must hold.
+/// Tracks the cache entries that may be locks, so that eviction spares them. A conditional write
+/// that creates a small entry, such as SET with NX, adds the key. A DELETE removes the key. The
+/// caller must already have checked the write's condition.
 pub(super) fn update_cache_locks(contents: &Contents, write: &ClientWrite, now: Timestamp) {
     let Some(recent_use) = &contents.recent_use else {
         return;
@@ -79,9 +81,9 @@ fn plan_collection_edit(
     let plan = check_write(contents, &chosen, query.context, now)?;
     Ok(WritePlan {
         outcome: Some(KeyOutcome::Edited(resolved.count)),
-        // Two more edits fit into a full store. Moving an element frees as much as it adds.
-        // Removing a stream's last entry leaves only a record of its ID, which is smaller than the
-        // entry.
+        // A full store also accepts two edits that do not enlarge the key. One is moving a list
+        // element, which frees as much as it adds. The other is removing a stream's last entry,
+        // which leaves only a smaller record of the entry's ID.
         fits_in_place: plan.fits_in_place
             || edit.needs_no_room() && chosen.change.patches_elements(),
         chosen: Some(chosen.change),

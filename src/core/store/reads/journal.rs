@@ -1,8 +1,9 @@
 //! The journal: the writes that a replica has applied lately, including superseded ones.
 //!
-//! The store has one version of each key. A snapshot that reads a shard again would get newer
-//! versions, with newer causes in other shards, and might never end. With the journal, it gets only
-//! the writes that it depends on (protocol §20).
+//! The store keeps only one version of each key. A snapshot read that reads a shard again would get
+//! newer versions, which may have newer dependencies in other shards, so the read might never
+//! finish. The journal lets a repeated read fetch only the writes that the snapshot depends on
+//! (protocol §20).
 //!
 //! For a key with cells, the snapshot gets the value without the patches that it does not depend
 //! on. The journal therefore keeps the cells that each patch has replaced.
@@ -10,7 +11,8 @@
 //! The writes of Redis transactions and scripts form atomic *spans* (protocol §29). A snapshot that
 //! depends on the first write of a span gets all of that span.
 //!
-//! The journal runs only while snapshots need further rounds, and holds no state of any one read.
+//! The journal records only while snapshot reads need more than one round. It holds no per-read
+//! state.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
@@ -37,8 +39,8 @@ const JOURNAL_MAX_BYTES: usize = 16 << 20;
 /// The journal stops recording and drops its writes this long after its last use.
 const IDLE_MAX_MS: Millis = 5_000;
 
-/// A position in a replica's journal of recent writes. The position is valid for only one run of
-/// the replica.
+/// A position in a replica's journal of recent writes. The position becomes invalid when the
+/// replica restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalPosition {
     /// The replica's writer identity when the position was taken. The position is invalid once that
@@ -61,8 +63,9 @@ pub struct Resume {
 #[derive(Debug)]
 struct Applied {
     write: Write,
-    /// For a patch, the previous cell under each changed name, so that the patch can be undone. For
-    /// a version, the list is empty if the key has cells, and `None` if the key has no cells.
+    /// For a patch, the cells that it has replaced, one entry for each changed cell, so that the
+    /// patch can be undone. For a PUT or DELETE, this is an empty list if the key has cells, and
+    /// `None` otherwise.
     replaced: Option<Box<[Option<Arc<Cell>>]>>,
 }
 
@@ -81,8 +84,9 @@ impl Applied {
 #[derive(Debug, Default)]
 pub struct Journal {
     writes: VecDeque<Applied>,
-    /// The recent atomic batches of writes (spans), each with the journal's end index when that
-    /// batch was recorded. Any position from before the batch's writes is at most that index.
+    /// The recent atomic batches of writes (spans), each paired with the journal's end index at the
+    /// time when the batch was recorded. A read that resumes from a later index can skip that
+    /// batch.
     spans: VecDeque<(u64, SpanBounds)>,
     /// The index of the first write. A position before this index is invalid.
     start: u64,
@@ -166,7 +170,7 @@ impl Journal {
         self.used_at.map(|_| JournalPosition { writer, index })
     }
 
-    /// Returns the total weight of the writes.
+    /// Returns the memory that the journal's writes take, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -256,12 +260,14 @@ impl Resume {
     }
 }
 
-/// Returns a key's state with only those of `patches` that the snapshot includes. `patches` are all
-/// writes to the key since the earlier read, and `newest` is the last included one.
+/// Reconstructs a key's state as a snapshot read must see it. `patches` are all writes to the key
+/// since the read's previous round. The snapshot includes those for which `is_covered` is true, and
+/// `newest` is the last of them.
 ///
 /// The function undoes all the patches, and reapplies the included ones. The result depends only on
 /// the included patches, because the reader has already observed the key's earlier writes. Returns
-/// `None` if one of the writes is a PUT or DELETE, or the first SET over a PUT's string.
+/// `None` if one of the writes is a PUT or DELETE, or is the first Redis SET that overwrote the
+/// value of a PUT.
 fn replay_patches(
     contents: &Contents,
     newest: &Write,

@@ -1,4 +1,4 @@
-//! Answers the queries by which Redis commands read a key (ADR 47).
+//! Answers the queries through which Redis commands read a key (ADR 47).
 //!
 //! An answer takes the place of the value in the key's state, so the query's client depends on the
 //! same writes as after a GET. If an answer exceeds the budget of one step, the caller gets a
@@ -62,8 +62,8 @@ pub(crate) struct Outline<'a> {
 }
 
 impl<'a> Outline<'a> {
-    /// Reads `key`, or returns `None` if the store has nothing under it. A hit protects the key
-    /// from eviction.
+    /// Reads `key`, or returns `None` if the store has nothing under it. If the key has a value,
+    /// marks the key as recently used, which protects it from eviction.
     pub(crate) fn read(contents: &'a Contents, key: &Key, now: Timestamp) -> Option<Self> {
         let patched = contents
             .patched(key)

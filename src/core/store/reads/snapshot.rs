@@ -20,7 +20,8 @@ pub struct StoreSnapshot {
     now: Timestamp,
 }
 
-/// The key count and the dependencies of a snapshot, which an export needs before the values.
+/// The key count and the causal dependencies of a snapshot. An export needs both before it sends
+/// any value.
 #[derive(Debug, Clone, Default)]
 pub struct SnapshotSurvey {
     /// The number of keys that have an unexpired value.

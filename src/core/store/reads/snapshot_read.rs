@@ -1,8 +1,8 @@
 //! The store's side of a snapshot read: the versions of the selected keys in one shard.
 //!
-//! An entry keeps its deadline, because the reader judges expiry once for all shards. The versions
-//! that were read are [observed](Versions::observed) even if they are tombstones, since an absence
-//! has causes too.
+//! Each entry includes its expiry deadline, because the caller evaluates expiry at a single time
+//! for all shards. Tombstones count as [observed](Versions::observed) too, because a client that
+//! finds a key absent depends on the delete.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ use crate::core::write::{Content, Value, Version};
 /// A page ends once its values reach this many bytes.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// The room that is left in a page.
+/// The number of keys and bytes that a page of results may still take.
 #[derive(Debug)]
 pub(crate) struct PageBudget {
     keys: usize,
@@ -51,7 +51,8 @@ impl PageBudget {
         [self.keys, self.examined, self.key_bytes, self.value_bytes].contains(&0)
     }
 
-    /// Counts an examined key, and its entry if it has one. The budget must not be spent.
+    /// Deducts one examined key from the budget, and the size of the key's entry if the page
+    /// includes one. Must not be called once the budget is spent.
     pub(crate) fn spend(&mut self, entry: Option<&PartEntry>) {
         self.examined -= 1;
         if let Some(entry) = entry {
@@ -75,13 +76,13 @@ pub enum Selection {
     /// One page of a key listing.
     Page(ListQuery, KeyOrder),
     /// These keys in ascending order, each with the answers to its queries in place of its value.
-    /// The read fails if the answers take too much work for the store's thread. Only a node at
-    /// level 4 may send this selection.
+    /// The read fails if the answers take too much work for the store's thread. A node may send
+    /// this selection only once the cluster has reached level 4.
     Queries(Arc<[(Key, Vec<KeyQuery>)]>),
 }
 
 impl Selection {
-    /// Returns the selection of these keys, which may be in any order.
+    /// Returns a selection that reads `keys`. The keys may be unsorted and may contain duplicates.
     pub fn of_keys(keys: &[Key], bytes_max: usize) -> Self {
         let mut keys = keys.to_vec();
         keys.sort_unstable();

@@ -1,8 +1,8 @@
 //! Finds the Redis cache entries that two sites have written without seeing each other (ADR 46).
 //!
-//! The later value may stem from older data, and would be served until it expires. A miss is always
-//! right for a cache, so the entry is evicted. Only one replica may notice the conflict, and the
-//! eviction is therefore an ordinary write.
+//! Last-writer-wins could keep a value that was computed from stale data, and serve it until it
+//! expires. A cache miss is always safe, so the entry is evicted instead. The eviction is an
+//! ordinary replicated write, because the other replicas may not notice the conflict.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,8 @@ use crate::core::write::{Content, Version, Write};
 /// margin. The margin allows for queueing delays and clock differences.
 const RACE_MARGIN_MS: Millis = 50;
 
-/// The most keys that are evicted at a time. Each costs a write ID and a push.
+/// The maximum number of keys that are evicted at a time. Each eviction is a write that must be
+/// replicated.
 const EVICTIONS_MAX: usize = 256;
 
 /// True for a Redis key with an evictable prefix.
@@ -40,7 +41,8 @@ pub(crate) struct Conflicts {
 }
 
 impl Conflicts {
-    /// True if `write` may conflict with its key's version.
+    /// True if `write` needs a check for conflicts: detection is enabled, and the write replaces or
+    /// deletes a Redis cache entry.
     pub(crate) fn concerns(&self, contents: &Contents, write: &Write) -> bool {
         self.race_ms.is_some()
             && is_cache_entry(&write.key, &contents.ledger.evictable)

@@ -3,7 +3,7 @@
 //! A page leaves out the cells of a large key, and is then *open*. The sender keeps a snapshot of
 //! that key, and the requester fetches it in *fragments*, in the order of the cells' names.
 //!
-//! Invariant: all fragments show the key at the moment of the page's clock.
+//! Invariant: all fragments show the key as it was when the page and its vector clock were read.
 
 use std::collections::VecDeque;
 
@@ -77,8 +77,8 @@ pub struct ServedPages {
 }
 
 impl ServedPages {
-    /// Returns an empty set of pages. `last_id` must be far from the IDs of the node's earlier
-    /// runs.
+    /// Returns an empty set of pages, whose IDs will count up from `last_id`. To keep IDs unique
+    /// across restarts, `last_id` must be far from the IDs that the node used before.
     pub fn numbered_after(last_id: u64) -> Self {
         Self {
             last_id,

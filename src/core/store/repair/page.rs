@@ -1,11 +1,11 @@
 //! The store's side of anti-entropy: reading a repair page for a peer, and applying a peer's page.
 //!
-//! A page repairs each of its slots completely, and shows them at one moment. The store reads it in
-//! one step, except for the cells of large keys; see the `fragments` module.
+//! A page repairs each of its slots completely, and is a point-in-time view of those slots. The
+//! store reads a page in one step, except for the cells of large keys; see the `fragments` module.
 //!
-//! A *full* page also lists the IDs of the current versions that the requester already has. The
-//! requester looks for its own versions that the sender's clock covers but the page omits. It drops
-//! them, because the sender has overwritten or deleted them.
+//! In a *full* repair, the page also lists the IDs of the current versions that the requester
+//! already has. The requester looks for its own versions that the sender's clock covers but the
+//! page omits. It drops them, because the sender has overwritten or deleted them.
 //!
 //! A key's cells travel as one write. In a full page, that write also lists the cells that the
 //! requester already has.
@@ -46,9 +46,9 @@ pub struct RepairPage {
     /// The write IDs of those current versions at the responding peer that the requester already
     /// has. The IDs are listed only for slots that get a full repair.
     pub retained: Vec<WriteId>,
-    /// The latest merge mark that the responding peer knows, or zero if no merge is pending. A
-    /// merge mark is the time at which a replica found that it had missed old writes or deletes.
-    /// The mark triggers full repairs.
+    /// The responding peer's *merge mark*: the latest time at which some replica found that it had
+    /// missed old writes or deletes. The mark makes all owners compare their data in full repairs.
+    /// Zero if no such comparison is pending.
     pub merge_mark: Timestamp,
     /// The tombstones that the sender has recently collected, for the slots in which the requester
     /// has missed deletes.
@@ -69,7 +69,8 @@ pub struct RepairPart {
     /// The slots of this group, and the responding peer's vector clock and watermark for them.
     pub range_state: RangeState,
     /// For each writer, the timestamp of the latest tombstone that the responding peer has
-    /// garbage-collected. Omits the ended writers in the stable part of the peer's clock.
+    /// garbage-collected. Omits the writers that have stopped writing and have moved to the stable
+    /// part of the peer's vector clock.
     pub collected: Clock,
     /// True for a full repair: the page contains or lists every current version in these slots.
     pub full: bool,
@@ -77,8 +78,9 @@ pub struct RepairPart {
 
 impl RepairPart {
     /// True if a replica with `clock` may have missed a delete in `slots` whose tombstone the peer
-    /// has garbage-collected. The peer keeps no such record for the ended writers in the stable
-    /// part of its clock. Any missed write of those writers therefore counts.
+    /// has garbage-collected. The peer does not track collected tombstones for writers that have
+    /// ended (the stable part of its clock). Any missed write of those writers therefore counts as
+    /// a possible delete.
     pub fn has_collected_beyond(&self, clock: &VectorClock, slots: &SlotSet) -> bool {
         !clock.covers_entries(&self.collected, slots)
             || !clock.covers_stable(self.range_state.coverage.clock.stable(), slots)
@@ -115,9 +117,10 @@ impl PageLimits {
 /// Which cells of a large key a peer can fetch in fragments, given its protocol version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Paging {
-    /// No cells: each key travels whole. For peers before protocol 10.
+    /// No cells: each key is sent whole. Used for peers with a protocol version below 10.
     WholeKeys,
-    /// All cells but the TTL overrides and strings. For peers before protocol 12.
+    /// All cells except TTL overrides and Redis strings. Used for peers with protocol version 10 or
+    /// 11.
     Parts,
     /// All cells.
     AllCells,
@@ -131,8 +134,8 @@ pub struct PageQuery {
     pub range_state: RangeState,
     /// The requesting peer has at least the writes that this clock covers.
     pub peer_clock: VectorClock,
-    /// True if the peer asks for a full repair (a comparison of all data) regardless of whether the
-    /// peer has missed a tombstone.
+    /// True if the peer explicitly asks for a full repair (a comparison of all data). If false, the
+    /// repair is still full when the peer may have missed a collected tombstone.
     pub full: bool,
 }
 
@@ -150,7 +153,7 @@ impl PageQuery {
 
 /// Returns a page with the versions that a peer lacks, for as many of the queried slots as `limits`
 /// allows. Also returns the keys whose cells the page leaves out, because those keys exceed
-/// `key_bytes_max`. A page with such keys covers only their slot.
+/// `key_bytes_max`. A page that leaves out such keys covers only the one slot that holds them.
 pub(crate) fn read(
     contents: &Contents,
     queries: Vec<PageQuery>,
@@ -363,8 +366,8 @@ struct PeerListing<'a> {
     /// The write IDs of the listed versions, sorted.
     versions: &'a [WriteId],
     patches: BTreeMap<&'a Key, &'a Write>,
-    /// The large keys whose cells came in fragments. For these keys, the page itself lists at most
-    /// the TTL overrides and the cells of Redis strings.
+    /// The large keys whose cells came in fragments. The page itself lists no cells of these keys,
+    /// except possibly TTL overrides and Redis string cells.
     staged_keys: &'a [Key],
     staged: Option<StagedPage>,
 }
@@ -405,7 +408,8 @@ fn remove_unlisted(keyspace: &mut Keyspace, slot: Slot, peer: &RangeState, listi
 }
 
 /// Rewrites a patch from a repair, so that the patch holds only the cells that are new to the
-/// requester. The other cells are just listed as present.
+/// requester. The other cells are reduced to their names and IDs, which only show that the cells
+/// still exist.
 pub(super) fn adapt_patch(write: &mut Write, has_had: impl Fn(&WriteId) -> bool) {
     if let Some(changes) = write.version.content.cell_changes() {
         let adapted = changes.iter().map(|change| match change.cell() {

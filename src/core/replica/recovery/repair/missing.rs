@@ -1,10 +1,12 @@
 //! Distinguishes the writes whose push was lost, and which need a repair, from those that are still
 //! on their way (protocol §4).
 //!
-//! A write that a peer's previous heartbeat reported and this replica lacks is lost, unless
+//! Suppose that this replica lacks a write which a peer's second-latest heartbeat reported. The
+//! push of that write counts as lost, unless one of these conditions holds:
 //!
 //! - its writer's link has announced that the write is delayed;
-//! - it is in flight on its writer's steady link, and a nearer peer has reported it first; or
+//! - the write is still in flight on its writer's steady link, and a nearer peer has merely
+//!   reported it first; or
 //! - its writer's next write is in the causal buffer and waits for writes that are all on their
 //!   way.
 //!
@@ -103,9 +105,10 @@ impl InFlightWrites<'_> {
             let is_coming = |cause: WriteId| {
                 delayed.contains(&cause.writer) || self.is_in_flight(own, cause, now)
             };
-            // A buffered write that awaits no dependency in these slots does not count as delayed,
-            // because no push may ever release it. Either the write is queued behind one that other
-            // slots lack, or the watermark has passed the write's dependency.
+            // If a buffered write lacks no dependency in these slots, something else blocks it, and
+            // no push may ever release it. The write therefore does not count as delayed. It is
+            // either queued behind a write that other slots cannot apply yet, or the watermark has
+            // passed its dependency.
             let span = self.span_from(head);
             let mut causes = span
                 .flat_map(|it| awaited_causes(own, &it.write))

@@ -1,7 +1,8 @@
-//! A page whose large keys are still arriving in fragments (protocol §4, ADR 38).
+//! Tracks a received repair page whose large keys are still arriving in fragments (protocol §4,
+//! ADR 38).
 //!
 //! The page's request stays in flight until the last fragment, so no other repair changes its slot.
-//! The replica adopts the page's clock only then.
+//! Only then does the replica merge the page's vector clock into its own.
 //!
 //! After a failure, another peer could serve the slot at once, but would start from the first
 //! fragment. The replica therefore retries with the same peer, for a time that grows with the work

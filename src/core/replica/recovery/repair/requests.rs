@@ -1,14 +1,15 @@
-//! Tracks the repair requests in flight, and decides which peer has the next turn (protocol §4).
+//! Tracks the repair requests in flight, and decides which peer to ask next (protocol §4).
 //!
 //! A *round* starts when no request is in flight, and fixes one peer and the slots to repair. Its
 //! requests name disjoint slots, so their pages are independent of each other. Slots that fall
-//! behind again during a round wait for the next one. That round starts with a single request,
-//! whose page gives all its slots the same clock, so their range states can unite.
+//! behind again during a round wait for the next one. That next round starts with a single request.
+//! Its page gives all its slots the same vector clock, so that their range states can be merged
+//! into one.
 //!
 //! Invariant: no two requests in flight name the same slot.
 //!
-//! The nearest peer is asked first. Once it has completed a round or failed, the other peers that
-//! have something to send come before it.
+//! The nearest peer is asked first. Once that peer has completed a round or failed, the other peers
+//! that have missing data take priority.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::FragmentQuery;
 
 /// After a peer has completed a round of repair requests or has failed, the other peers are
-/// preferred for this long. A long repair therefore returns to a near peer that has failed once.
+/// preferred for this long. The preference expires, so that a long repair can return to a near peer
+/// after one failure.
 const TURN_MS: Millis = 5_000;
 
 /// The reason for a repair.

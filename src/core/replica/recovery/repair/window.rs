@@ -1,9 +1,9 @@
 //! Sizes the requests of a repair from a distant peer, so that they fill the link (protocol §4).
 //!
-//! One page for each round trip leaves a long link mostly idle. A repair therefore spreads a
-//! *window* of bytes over several requests. The window grows while pages return within a few round
-//! trips, and shrinks when they take much longer or the link's queue grows. TCP still controls the
-//! rate; the window only keeps it supplied without a long backlog.
+//! Fetching one page per round trip leaves a high-latency link mostly idle. A repair therefore
+//! spreads a *window* of bytes over several requests. The window grows while pages return within a
+//! few round trips, and shrinks when they take much longer or the link's queue grows. TCP still
+//! controls the rate; the window only keeps the connections busy without building a long queue.
 
 use crate::core::Millis;
 
@@ -60,8 +60,9 @@ impl Window {
     }
 
     /// Returns the size to request for a fragment of a large key. Only one fragment is in flight at
-    /// a time, so that fragment may fill the whole window. The factor corrects for the sender's
-    /// measure of size: cells take several times more bytes in memory than on the link.
+    /// a time, so that fragment may fill the whole window. The window is multiplied by 4 because
+    /// the sender measures cells by their size in memory, which is several times their size on the
+    /// wire.
     pub(super) fn fragment_bytes(self) -> usize {
         4 * self.bytes
     }

@@ -1,18 +1,19 @@
 //! The cache of small keys that stay in their unpacked *working form* after a change (ADR 37).
 //!
 //! Unpacking and packing a key costs more than a change of it, so an active key stays unpacked. The
-//! cache is first in, first out. Its budget is a part of the store's free room, so it gives way as
-//! the store fills.
+//! cache is a FIFO queue. Its size limit is a fraction of the store's free memory, so the cache
+//! shrinks as the store fills.
 //!
-//! Invariant: for each small key in the working form, the entries account for at least the memory
-//! of that form.
+//! Invariant: the cache's entries for a small unpacked key add up to at least the memory that the
+//! key's unpacked form takes.
 
 use std::collections::VecDeque;
 
 use crate::core::id::Key;
 use crate::core::sharding::placement::Slot;
 
-/// The largest budget of the cache. It holds about 20,000 small hashes.
+/// The maximum size of the cache of unpacked keys. This is enough for about 20,000 small Redis
+/// hashes.
 const BYTES_MAX: u64 = 32 << 20;
 /// The cache takes at most the store's free bytes divided by this number.
 const FREE_ROOM_SHARE: u64 = 4;

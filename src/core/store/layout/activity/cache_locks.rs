@@ -1,9 +1,9 @@
 //! Remembers the cache entries that may be locks, so that the eviction takes them last.
 //!
 //! A *cache lock* is a small cache entry that a conditional write has created, as SET with NX does.
-//! No stored or sent format marks it, so only the owner that checked the write knows it, and only
-//! until it restarts. That owner reports its cache locks to the other owners as recent reads, so
-//! that their evictions spare these keys too.
+//! This status is neither persisted nor replicated. Only the owner that checked the write knows it,
+//! and that owner forgets it at a restart. That owner reports its cache locks to the other owners
+//! as recent reads, so that their evictions spare these keys too.
 //!
 //! Applications also fill caches by SET with NX, so only the latest cache locks are kept.
 
@@ -17,9 +17,9 @@ pub(crate) const CACHE_LOCK_BYTES_MAX: u64 = 1_024;
 /// Each tick checks this many of the cache entries that may be locks, and reports them to the other
 /// owners.
 const CACHE_LOCKS_PER_TICK: usize = 256;
-/// The most cache entries that are tracked as possible locks. With this limit, each entry is
-/// reported to the other owners at least twice between two halvings of the read counts, so those
-/// owners do not evict the entry.
+/// The maximum number of cache entries that are tracked as possible locks. The entries are reported
+/// in rotation to the other owners, which then protect them from eviction for a while. This limit
+/// keeps the rotation short enough that the protection never lapses.
 const CACHE_LOCKS_MAX: usize = 8 * CACHE_LOCKS_PER_TICK;
 /// The entries that are protected as possible locks take at most the store's limit divided by this
 /// number.
@@ -30,8 +30,8 @@ const STORE_BYTES_PER_LOCKED: u64 = 8;
 struct CacheLock {
     key: Key,
     number: u64,
-    /// True until a tick first checks the key. That may happen before the store has applied the
-    /// write, so the key's absence is ignored once.
+    /// True until the first periodic check of whether the key still exists. That check may run
+    /// before the store has applied the creating write, so it does not drop an absent key.
     is_new: bool,
 }
 

@@ -19,7 +19,7 @@ pub struct ChangedKey {
 /// The changes that the store's caller has not taken yet.
 #[derive(Debug, Default)]
 pub struct ChangedKeys {
-    /// All changes, for the feeds of watches; `None` while recording is disabled.
+    /// The queue of all changes, which watches consume; `None` while recording is disabled.
     all: Option<VecDeque<ChangedKey>>,
     /// The keys for whose next change a blocked command waits.
     awaited: BTreeSet<Key>,

@@ -1,8 +1,8 @@
 //! Remembers the keys of collected tombstones for a minute, so that watches can resume.
 //!
-//! A watch's cursor trails the GC horizon, so the tombstones just above it are normally gone by the
-//! time that the watch resumes. Without this record, nearly every resume would be a reset. Nothing
-//! else depends on the record, and it is not persisted.
+//! A watch's cursor lags behind the GC horizon, so the tombstones just after the cursor have
+//! normally been collected when the watch resumes. If their keys were not remembered, nearly every
+//! watch would have to start over. Nothing else depends on this record, and it is not persisted.
 
 use std::collections::VecDeque;
 

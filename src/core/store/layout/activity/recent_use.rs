@@ -1,11 +1,12 @@
-//! Records the use of evictable keys, by the hashes of their names.
+//! Records which evictable keys were used recently, so that eviction can spare them. Two records
+//! are kept, both indexed by key hash:
 //!
-//! - One bit for each key tells whether it was used since the eviction last passed it.
-//! - The *hot* keys are those that any owner has read lately. Their bits would not protect them,
-//!   because the eviction can pass a key twice between two reads.
+//! - A reference bit tells whether a key was used since the CLOCK eviction last examined the key.
+//! - A decaying read count marks the *hot* keys, which some owner has read recently. The bit alone
+//!   would not protect these keys, because eviction can examine a key twice between two reads.
 //!
-//! Both lie outside the slots, so a read changes nothing that a snapshot may share. Keys with equal
-//! hashes only make the choice of victims less exact.
+//! Both records are stored outside the slots, so a read modifies nothing that a snapshot may share.
+//! A hash collision only makes the choice of victims less exact.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +23,8 @@ const WORDS_MAX: u64 = 1 << 24;
 /// At each tick, a replica tells the other owners the hashes of at most this many recently read
 /// keys. Frequently read keys are the likeliest to be included.
 pub const SHARED_READS_MAX: usize = 1_000;
-/// If more keys than this have a read count, all counts are halved ahead of schedule.
+/// Limits the number of keys with a read count. Above this limit, all counts are halved at once,
+/// and the keys that reach zero are dropped.
 const HOT_KEYS_MAX: usize = 8_192;
 /// The cap on a key's read count. A key that is not read again thus reaches zero after four
 /// halvings.
@@ -102,12 +104,12 @@ impl RecentUse {
         words[index] |= mask;
     }
 
-    /// Clears the bits of all keys.
+    /// Clears the CLOCK reference bits of all keys.
     pub(crate) fn clear_bits(&self) {
         self.bits.replace_with(|words| vec![0; words.len()]);
     }
 
-    /// Clears the bit of a key. Returns true if it was set.
+    /// Clears a key's CLOCK reference bit. Returns true if the bit was set.
     pub(crate) fn take(&self, hash: KeyHash) -> bool {
         let mut words = self.bits.borrow_mut();
         let (index, mask) = place(hash.short(), words.len());

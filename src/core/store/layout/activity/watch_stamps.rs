@@ -2,9 +2,9 @@
 //! back.
 //!
 //! WATCH gives a key a unique number, its *stamp*, and any change of the key removes the stamp.
-//! UNWATCH is not reported to this table, so it keeps only the most recently watched keys. A
-//! transaction on a key that was dropped fails as if the key had changed. Keys with the same hash
-//! share their stamp.
+//! This table is not told of UNWATCH, so it limits its size by keeping only the most recently
+//! watched keys. A transaction on a key that was dropped fails as if the key had changed. Keys with
+//! the same hash share their stamp.
 
 use std::collections::BTreeMap;
 

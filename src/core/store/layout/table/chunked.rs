@@ -1,4 +1,4 @@
-//! A vector that consists of small allocations of one size.
+//! A vector that stores its items in small chunks of equal size, to limit memory fragmentation.
 //!
 //! The slots of a store grow at the same pace. Plain vectors would move through the allocator's
 //! size classes together, and leave the pages of each class mostly empty but still in use.
@@ -32,7 +32,7 @@ impl<T> ChunkedVec<T> {
         self.chunks.iter().flatten()
     }
 
-    /// Starts to load the list of chunks into the CPU's cache.
+    /// Prefetches the list of chunks into the CPU's cache.
     pub(crate) fn preload(&self) {
         black_box(self.chunks.first().map(Vec::len));
         black_box(self.chunks.last().map(Vec::len));

@@ -1,4 +1,5 @@
-//! The time and the kind of a record's cleanup, in one word.
+//! Packs a record's next cleanup (expiry or tombstone collection) and its time into one 64-bit
+//! word.
 
 use crate::core::accounting::schedule::Cleanup;
 use crate::core::id::timestamp::Timestamp;

@@ -1,15 +1,16 @@
 //! Decides which slots the next batch rewrites, so that the write-ahead log can drop old segments.
 //!
-//! Normally compaction keeps pace with the writes: each changed byte earns a rewritten one, in
-//! round-robin order of the slots. That pace frees nothing when the writes stop, as they do on a
-//! full disk, and little after deletes, which are small.
+//! Normally compaction keeps pace with the writes: for each changed byte it rewrites one byte,
+//! taking the slots in round-robin order. This frees no space when the writes stop, as they do on a
+//! full disk. It frees little after deletes, because their records are small.
 //!
-//! The log therefore reports its [`LogUsage`] while its disk is short of room or it is far larger
-//! than the data. Compaction then follows a plan instead. Rewriting takes room before it frees any,
-//! so the plan starts only if it frees room overall and never needs more than there is.
+//! The log therefore reports its [`LogUsage`] while the disk is nearly full, or while the log is
+//! far larger than the data. Compaction then plans which segments to free. Rewriting uses disk
+//! space before it frees any, so a plan starts only if it frees space overall and fits on the disk
+//! throughout.
 //!
-//! A small store under a *stream* of writes would be rewritten several times a second, to save
-//! little room. Its pace is therefore limited while the stream lasts (ADR 52).
+//! Under sustained writes (a *stream*), a small store would be rewritten several times a second,
+//! for little gain. Compaction therefore slows down while the stream lasts (ADR 52).
 
 use super::encoded_size;
 use crate::core::accounting::weights::version_weight;
@@ -29,8 +30,8 @@ const STREAM_BATCHES_MIN: u32 = 32;
 /// This many consecutive batches without a write are an idle period, which ends the state of
 /// sustained writes. An idle node takes one batch each second.
 const IDLE_BATCHES_MAX: u32 = 4;
-/// Compaction rewrites about this many bytes at most when a batch is taken, because clients' writes
-/// wait meanwhile.
+/// The approximate limit on the bytes that compaction rewrites each time the log takes a batch of
+/// changes. Clients' writes wait during that work.
 const STEP_BYTES: u64 = 1 << 20;
 /// If the compaction budget exceeds [`STEP_BYTES`], a background job rewrites the excess in pieces
 /// of this size.
@@ -121,8 +122,9 @@ impl Compaction {
         }
     }
 
-    /// Adds the size of `write` to the compaction budget. The log is then about twice as large as
-    /// the live data, and the node writes about two bytes to disk for each changed byte.
+    /// Adds the size of `write` to the compaction budget. At this rate of compaction, the log stays
+    /// about twice as large as the live data, and the node writes about two bytes to disk for each
+    /// changed byte.
     pub(super) fn earn(&mut self, write: &Write, logged_bytes: usize) {
         let bytes = match write.version.content.cell_changes() {
             Some(_) => write.version.content.bytes(),
@@ -144,8 +146,8 @@ impl Compaction {
         };
     }
 
-    /// Returns the log size beyond which compaction runs without waiting for writes. Compaction
-    /// that keeps pace with the writes holds the log well below this size.
+    /// Returns the log size above which compaction runs even if there are no new writes. Normal
+    /// compaction, which is driven by the writes, keeps the log well below this size.
     pub(super) fn log_bytes_max(&self, contents: &Contents) -> u64 {
         let for_stream = u64::from(self.activity.is_stream()) * STREAM_ROUND_BYTES * 3 / 2;
         4 * contents.ledger.summary.bytes + (4 << 20) + for_stream
@@ -259,8 +261,9 @@ fn size_estimator(contents: &Contents) -> impl Fn(Slot) -> u64 + '_ {
 /// Returns the smallest number of oldest segments that are worth compacting, or 0 if the disk has
 /// too little room to compact them.
 ///
-/// With a larger number, compaction would never end. Each batch leaves some segment half rewritten,
-/// and the garbage in that segment would then justify rewriting the following segments too.
+/// Choosing more segments than that would make compaction run forever. Each batch leaves some
+/// segment half rewritten, and the garbage in that segment would justify rewriting the following
+/// segments too.
 fn worthwhile_segments(usage: &LogUsage, encoded_bytes: impl Fn(Slot) -> u64) -> usize {
     let mut cost = 0;
     let mut freed = 0;
