@@ -11,18 +11,18 @@
 //! counter of 10 while B adds 3, each writes a cell of its own. Once they have exchanged these
 //! cells, both read 10 + 5 + 3 = 18.
 //!
-//! [`KeyCells`] has three kinds of state:
+//! `KeyCells` has three kinds of state:
 //!
-//! - The [`Incarnations`] are the key's version, TTL overrides and Redis strings. They decide which
+//! - The `Incarnations` are the key's version, TTL overrides and Redis strings. They decide which
 //!   whole value counts, and when each part expires. An *incarnation* is all that shares one
 //!   deadline, and a *TTL override* is the cell by which a touch, such as EXPIRE, moves that
 //!   deadline.
-//! - The [`Parts`] are the other cells, and sums over them. The sums make a patch cost only as much
+//! - The `Parts` are the other cells, and sums over them. The sums make a patch cost only as much
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
 //! - The merged causal dependencies of all the key's patches and touches.
 //!
 //! There are three invariants. First, the sums over the parts agree with the incarnations, so every
-//! change of the incarnations is followed by [`Parts::follow`] or [`Parts::recounted`]. Second,
+//! change of the incarnations is followed by `Parts::follow` or `Parts::recounted`. Second,
 //! each TTL override records whether any value still belongs to its incarnation. Third, no request
 //! and no background step visits all expired incarnations, because their number grows without bound
 //! while an outage delays garbage collection (ADR 53).
@@ -118,7 +118,7 @@ pub(crate) struct CellHeader<'a> {
     pub(crate) first_id: WriteId,
 }
 
-/// Changes.
+/// The methods that change the state.
 impl KeyCells {
     /// Returns the state of a key with this version and no cells.
     pub(crate) fn over(version: Option<&Version>) -> Self {
@@ -348,7 +348,7 @@ impl KeyCells {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl KeyCells {
     /// Returns the number of cells, including TTL overrides.
     pub(crate) fn len(&self) -> usize {

@@ -5,8 +5,8 @@
 //! depends on the iteration order of a hash map. One seed therefore replays one history, and every
 //! rule can be tested without a network.
 //!
-//! To follow a write, start at [`gate`], and go on to [`replica`] and [`store`]. Each module imports
-//! only the modules above it in this list, which `tests/project/layers/` checks:
+//! To follow a write, start at [`gate`], and go on to [`replica`] and [`store`]. Each module
+//! imports only the modules above it in this list, which `tests/project/layers/` checks:
 //!
 //! - `collect`, `json_pairs`: small helpers for B-trees and for JSON objects.
 //! - [`id`]: addresses, keys, timestamps, writers and write IDs.

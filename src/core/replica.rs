@@ -449,7 +449,7 @@ impl Replica {
     }
 }
 
-/// Writes.
+/// The methods for writes.
 impl Replica {
     /// Creates a write and records it in the vector clocks. The caller must pass the write to the
     /// store.

@@ -219,7 +219,7 @@ impl Store {
     }
 }
 
-/// Replication.
+/// The methods for writes and repairs between replicas.
 impl Store {
     /// Makes `write` the current version of its key, unless the key already has this write or a
     /// later version. A patch changes the key's cells instead.
@@ -318,7 +318,7 @@ impl Store {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl Store {
     /// Returns the state of a key at `now`: its version, merged with its cells if it has any. The
     /// result may be a tombstone or an expired value.

@@ -1,6 +1,6 @@
 //! `If-Match` and `If-None-Match` on a write (RFC 9110, section 13.1).
 //!
-//! Stored values have no entity tags (ETags), so a header that lists tags never matches. Only the
+//! Stored values have no entity tags (`ETags`), so a header that lists tags never matches. Only the
 //! wildcard `*` depends on the key: it matches if the key exists.
 
 use actix_web::http::Method;

@@ -47,7 +47,7 @@ use crate::core::write::plan::{Fold, PatchPlan, PlannedIncarnation, RunningTotal
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Counter<'a>(pub(super) LiveParts<'a>);
 
-/// Reads.
+/// The methods for reading a counter.
 impl<'a> Counter<'a> {
     /// Returns the counter's value: the number of the last PUT, or else the initial value, plus all
     /// live per-writer totals and increments.
@@ -106,7 +106,7 @@ impl<'a> Counter<'a> {
     }
 }
 
-/// Writes.
+/// The methods for writes.
 impl<'a> Counter<'a> {
     /// Checks an increment for type and overflow, and records in `plan` which cell the increment
     /// writes.

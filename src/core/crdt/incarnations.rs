@@ -103,7 +103,7 @@ pub(super) struct Incarnations {
     strings: Option<Box<Strings>>,
 }
 
-/// Changes.
+/// The methods that change the state.
 impl Incarnations {
     /// Builds the state of a key that has only this string cell and `ttl_override`. It is the
     /// inverse of [`Incarnations::lone_string`].
@@ -226,7 +226,7 @@ impl Incarnations {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl Incarnations {
     pub(super) fn is_empty(&self) -> bool {
         self.version.is_none() && self.cell_count() == 0

@@ -142,7 +142,7 @@ fn adjust(sum: &mut usize, part: usize, is_added: bool) {
     *sum = if is_added { *sum + part } else { *sum - part };
 }
 
-/// Changes.
+/// The methods that change the state.
 impl Parts {
     /// Returns empty parts on top of the key's version. Takes time in proportion to the size of the
     /// version's value.
@@ -536,7 +536,7 @@ impl Parts {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl Parts {
     pub(super) fn base(&self) -> &Base {
         &self.base

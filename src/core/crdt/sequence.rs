@@ -113,7 +113,7 @@ impl<T, S> Default for Sequence<T, S> {
     }
 }
 
-/// Changes.
+/// The methods that change the state.
 impl<T: Clone, S: Summary<T>> Sequence<T, S> {
     pub(super) fn insert(&mut self, index: usize, item: T, context: &S::Context) {
         let added = self.summary().map(|_| summary_of(&item, context));
@@ -184,7 +184,7 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl<T: Clone, S: Summary<T>> Sequence<T, S> {
     pub(super) fn len(&self) -> usize {
         match &self.0 {

@@ -46,7 +46,7 @@ pub(super) struct Peers {
     silence_ms: Millis,
 }
 
-/// Events.
+/// The methods that record an event.
 impl Peers {
     pub(super) fn new(own: NodeIdentity, cluster: Arc<ClusterState>, silence_ms: Millis) -> Self {
         Self {
@@ -152,7 +152,7 @@ impl Peers {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl Peers {
     pub(super) fn identity(&self) -> NodeIdentity {
         self.own

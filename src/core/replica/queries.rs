@@ -142,7 +142,7 @@ impl Replica {
     }
 }
 
-/// Time.
+/// Queries about the wall time and the hybrid logical clock.
 impl Replica {
     /// After a start or a clock jump, the node waits to compare its clock with its peers' clocks.
     /// Returns the time at which that wait ends at the latest, or `None` if the node is not

@@ -151,7 +151,7 @@ pub(crate) struct Jobs {
     awaits_evictions: bool,
 }
 
-/// Events.
+/// The methods that record an event.
 impl Jobs {
     pub(crate) fn new(pace: JobPace, limits: StoreLimits) -> Self {
         Self {
@@ -303,7 +303,7 @@ impl Jobs {
     }
 }
 
-/// Scheduling.
+/// The methods that choose and run the next job.
 impl Jobs {
     pub(crate) fn pending_count(&self) -> usize {
         self.pending.len()

@@ -10,7 +10,7 @@ use super::value::{Trailer, Value};
 /// Strings shorter than this are never compressed, because the saving would not be worth the work.
 const COMPRESSED_MIN_BYTES: usize = 2 << 10;
 
-/// Creation.
+/// The constructors.
 impl Value {
     /// Returns the stored form of a Redis string, from cluster level 4 on. A canonical integer
     /// becomes a JSON number, so that it can be incremented. If `is_boxed` is true, HTTP shows the
@@ -127,7 +127,7 @@ impl Value {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl Value {
     /// True if the Redis port treats the value as a string, and not as a hash or a set.
     pub fn is_string(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The TLS client configuration for connecting to a server whose certificate was made with the
 //! `openssl` command, as is common for Redis servers.
 //!
-//! rustls verifies certificates by the WebPKI rules. The `openssl` command makes three kinds of
+//! rustls verifies certificates by the `WebPKI` rules. The `openssl` command makes three kinds of
 //! server certificate that break those rules. `redis-cli` accepts them, so this module verifies
 //! them itself:
 //!

@@ -123,7 +123,7 @@ pub(crate) struct Strings {
     leader: Option<WinningString>,
 }
 
-/// Changes.
+/// The methods that change the state.
 impl Strings {
     /// Stores a cell in place of any cell with the same name.
     pub(crate) fn insert(&mut self, cell: Arc<Cell>) {
@@ -182,7 +182,7 @@ impl Strings {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl Strings {
     pub(crate) fn len(&self) -> usize {
         self.cells.len()

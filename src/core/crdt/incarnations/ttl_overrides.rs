@@ -142,7 +142,7 @@ fn search(list: &TtlOverrideList, incarnation: Incarnation) -> Result<usize, usi
         .ok_or(at)
 }
 
-/// Changes.
+/// The methods that change the state.
 impl TtlOverrides {
     /// Stores a TTL override, replacing any for the same incarnation. A new entry of the list
     /// starts with `is_used` set.
@@ -212,7 +212,7 @@ impl TtlOverrides {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl TtlOverrides {
     pub(crate) fn len(&self) -> usize {
         self.list().map_or(1, TtlOverrideList::len)

@@ -210,7 +210,7 @@ impl Summary<ExpiryBucket> for BucketSummary {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ExpiryBuckets(Sequence<ExpiryBucket, BucketSummary>);
 
-/// Changes.
+/// The methods that change the state.
 impl ExpiryBuckets {
     pub(crate) fn add(&mut self, key: BucketKey, cell: &StoredCell, lifetime: ValueLifetime) {
         let found = self.search(key);
@@ -361,7 +361,7 @@ impl ExpiryBuckets {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl ExpiryBuckets {
     pub(crate) fn len(&self) -> usize {
         self.0.len()

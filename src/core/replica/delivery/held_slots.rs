@@ -246,7 +246,7 @@ impl HeldSlots {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl HeldSlots {
     pub(crate) fn assigned(&self) -> &RangeStates {
         &self.assigned

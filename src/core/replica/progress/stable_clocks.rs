@@ -85,8 +85,8 @@ impl StableClocks {
         self.fetch.as_ref().is_some_and(|fetch| fetch.may_continue)
     }
 
-    /// Caches the stable parts of this replica's vector clocks, so that peers can fetch them.
-    /// Messages carry only the ID of a stable part.
+    /// Caches the stable parts of this replica's vector clocks, so that peers can fetch them. A
+    /// stable part has the entries of writers that have ended, and messages carry only its ID.
     pub(crate) fn register_own<'a>(
         &mut self,
         own: impl Iterator<Item = &'a RangeState>,

@@ -37,7 +37,7 @@ pub(crate) struct PatchedKey {
     due: ByCleanup<Timestamp>,
 }
 
-/// Changes.
+/// The methods that change the state.
 impl PatchedKey {
     pub(crate) fn new(key: Key, cells: KeyCells) -> Self {
         Self {
@@ -131,7 +131,7 @@ impl PatchedKey {
     }
 }
 
-/// Queries.
+/// The methods that only read the state.
 impl PatchedKey {
     /// Returns the key's cells for a read. A packed key is unpacked into a temporary copy.
     pub(crate) fn cells(&self) -> Cow<'_, KeyCells> {
