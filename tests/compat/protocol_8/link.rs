@@ -102,7 +102,7 @@ fn the_progress_in_a_heartbeat_frame_keeps_its_bytes() {
     heartbeats.extend(
         every_variant_before(
             [Level::Plain, Level::Mergeable],
-            &["Lives", "Strings", "Shares"],
+            &["Incarnations", "Strings", "Shares"],
         )
         .map(at_level),
     );
