@@ -105,7 +105,7 @@ pub enum NextHop {
 /// one period with the same home.
 pub type Tenure = u64;
 
-/// What this node knows about one peer's Redis port, and about the connection to that peer.
+/// This node's record of one peer's Redis port, and of the connection to that peer.
 #[derive(Debug, Clone, Default)]
 struct SitePeer {
     /// The peer's latest report. `None` if no report has arrived. A peer without a site never sends

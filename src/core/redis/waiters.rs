@@ -42,7 +42,7 @@ pub type WaiterId = (Address, TicketId);
 /// command's ID and a number that the command's node chooses.
 pub type ListingId = (WaiterId, u64);
 
-/// What this owner knows about a key for which commands wait.
+/// This owner's record of a key for which commands wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum KnownKeyState {
     /// The key's state is unknown. The key must be read whenever a waiting command is added or

@@ -11,7 +11,7 @@ const RECENT_MAX: usize = 3_000;
 /// assumed for a script that has not run yet.
 const UNKNOWN_PARTS: usize = 250;
 
-/// What earlier runs have shown about a script, or about all scripts of a transaction.
+/// The behaviour of a script in earlier runs, or of all scripts of a transaction.
 #[derive(Debug, Clone, Copy, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Habit {

@@ -51,7 +51,7 @@ enum Liveness {
     },
 }
 
-/// What other nodes report about a peer to which this node has no working link.
+/// Other nodes' reports about a peer to which this node has no working link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum IndirectEvidence {
     #[default]

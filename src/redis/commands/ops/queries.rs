@@ -54,7 +54,7 @@ pub(crate) enum KeyFact {
     },
 }
 
-/// What a reply shows of each field or member.
+/// The details that a reply shows of each field or member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shown {
     Presence,

@@ -163,7 +163,7 @@ impl Aggregation {
     }
 }
 
-/// What a command does with the members of a union, an intersection or a difference.
+/// A command's use of the members of a union, an intersection or a difference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Reply,

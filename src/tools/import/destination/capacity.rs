@@ -1,4 +1,4 @@
-//! What the target cluster can store: its level (the write kinds in use), and its size limit for
+//! The limits of the target cluster: its level (the write kinds in use), and its size limit for
 //! request bodies.
 
 use tokio::sync::{Mutex, OnceCell};

@@ -15,7 +15,7 @@ pub(crate) enum Quantity {
     BodyBytes,
 }
 
-/// What is known so far of a replica's limit on key length or body size: the largest size that the
+/// The known bounds on a replica's limit on key length or body size: the largest size that the
 /// replica has allowed, and the smallest that the replica has refused.
 pub(crate) struct Limit {
     quantity: Quantity,
