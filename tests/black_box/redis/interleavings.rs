@@ -1,6 +1,6 @@
 //! Runs short, seeded command sequences at two sites in a cut, each on a key of its own. After the
 //! heal, a key must be as `redis-server` leaves it after some interleaving of the two sequences, or
-//! belong to the [`classes`] that `docs/reference/redis.md` explains.
+//! belong to the [`classes`] that `docs/internals/merges.md` explains.
 //!
 //! No key expires here; `strings.rs` and `parts.rs` cover that.
 //!
@@ -22,7 +22,7 @@ use super::story::{EAST, let_the_clock_advance};
 use crate::support::redis::{Client, TwoSites};
 use crate::support::{TIMEOUT, slots};
 
-const MANUAL: &str = include_str!("../../../docs/reference/redis.md");
+const MANUAL: &str = include_str!("../../../docs/internals/merges.md");
 
 /// Runs commands on the key of the case with this number, and returns its state after them.
 fn run(client: &mut Client, database: u8, number: usize, commands: &[String]) -> KeyState {
@@ -85,9 +85,10 @@ fn the_guide_has_a_true_example_for_each_class() {
         return;
     };
     let mut oracle = Oracle(redis);
+    let (_, table) = MANUAL.split_once("\n| exception |").unwrap();
     let rows = Class::ALL.map(|class| {
-        let start = format!("| **{}", class.title());
-        let row = MANUAL
+        let start = format!("| {}", class.title());
+        let row = table
             .lines()
             .find(|it| it.starts_with(&start))
             .expect(&start);

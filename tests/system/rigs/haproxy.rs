@@ -6,16 +6,16 @@ use std::{env, fs};
 use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::{Process, Replica, TIMEOUT, redis, tools, until};
 
-const GUIDE: &str = include_str!("../../../docs/guides/redis.md");
+const MANUAL: &str = include_str!("../../../docs/reference/redis.md");
 
 /// Returns `None` if the test must be skipped.
 pub(crate) fn require() -> Option<()> {
     tools::require_program("haproxy", &["-v"]).map(drop)
 }
 
-/// Returns the guide's configuration that contains `directive`.
+/// Returns the manual's configuration that contains `directive`.
 pub(crate) fn template(directive: &str) -> &'static str {
-    let mut blocks = GUIDE
+    let mut blocks = MANUAL
         .split("```")
         .filter_map(|it| it.strip_prefix("text\n"));
     blocks.find(|it| it.contains(directive)).unwrap()

@@ -33,7 +33,7 @@ const IDIOMS: &[&str] = &[
     "local m, e = math.frexp(-12) return {tostring(m), e, math.frexp(0)}",
     "return type(gcinfo())",
 ];
-const MANUAL: &str = include_str!("../../../../docs/reference/redis.md");
+const MANUAL: &str = include_str!("../../../../docs/internals/redis-port.md");
 
 /// Hides two differences that the manual lists: integers beyond 53 bits, and the sign of a zero.
 const CALL: &str = "redis.setresp(ARGV[1] + 0)

@@ -1,7 +1,8 @@
 //! Looks for half of a long group, during the run and after it.
 //!
-//! The excuses are those of `docs/guarantees.md`. A group that runs in steps may show a part at the
-//! other site, or leave one in a fault. A repair may show a part across two keys for a while.
+//! The excuses are those under "Atomic writes" in `docs/reference/redis.md`. A group that runs in
+//! steps may show a part at the other site, or leave one in a fault. A repair may show a part
+//! across two keys for a while.
 
 use super::group::Task;
 use super::{LongGroups, Record, excused};
