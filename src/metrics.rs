@@ -345,7 +345,7 @@ families! {
     merge_cache_bytes: IntGauge("causet_merge_cache_bytes");
     /// Patches that wait for an earlier patch of their key.
     patches_waiting: IntGauge("causet_patches_waiting");
-    /// The kinds of write in use: 1 for PUT and DELETE, 2 for PATCH as well, and 3 for touches.
+    /// The level of the cluster, from 1 to 5, which says which kinds of write are in use.
     level: IntGauge("causet_level");
     /// Bytes of stored tombstones.
     tombstone_bytes: IntGauge("causet_tombstone_bytes");
