@@ -1,4 +1,4 @@
-"""Measures causet beside Redis, Valkey and etcd, and writes the performance page.
+"""Measures causet beside Redis, Valkey and etcd, and writes the figures of the manual.
 
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   redis-port  CPU time for a command at the Redis port, beside Redis and Valkey
@@ -26,8 +26,9 @@ If a section fails, the others are still measured and written, and the exit code
 After an interruption, --render writes the finished sections, and --only adds the others.
 
 New results replace those of the same sections in target/benchmark/results.json. The script then rewrites
-the sections of docs/reference/performance.md that this file has, and leaves the others as they are. The
-chart and the headline in README.md need `deployed`.
+the sections of docs/internals/benchmarks.md that this file has, and leaves the others as they are.
+The summary in docs/reference/performance.md, its chart and the headline in README.md need `deployed`.
+The table for sizing also needs `strings`, `large` and `small-keys`.
 """
 
 # mypy: allow-untyped-calls
@@ -241,7 +242,7 @@ def benchmark() -> None:
     saved = results.read(file) if options.render or (options.only and file.exists()) else {}
     failed = [] if options.render else measure(options.only or SECTIONS, planner(options), saved, file)
     if absent := [section for section in SECTIONS if section not in saved]:
-        progress(f"the page keeps its figures for these sections: {' '.join(absent)}")
+        progress(f"the pages keep their figures for these sections: {' '.join(absent)}")
     for path in page.write(saved, REPOSITORY, options.output or REPOSITORY):
         progress(f"wrote {path}")
     if failed:

@@ -1,6 +1,6 @@
 """Measures a site of three nodes with data directories, beside Redis and Valkey with append-only files.
 
-The README's headline comes from this section.
+The summary of the performance page and the README's headline come from this section.
 """
 
 # mypy: allow-untyped-calls
@@ -35,7 +35,7 @@ from .string_load import RANDOM, TTL_SECONDS, Commands, scaled, store
 from .string_servers import with_cache
 from .strings import SESSION_230, Starter
 
-# The README calls causet ahead or behind by some rows, so their medians need more rounds.
+# The README names the better store in some rows, so their medians need more rounds.
 CPU_ROUNDS = 5
 WINDOWS = 3_000
 # The memory of a session is the slope between these two numbers of keys.
@@ -72,8 +72,8 @@ DISK_ROWS: dict[str, Load] = {
 }
 WINDOW_MEMORY = "Memory of a sliding window's member"
 CAPACITY_ROWS: dict[str, Load] = {
-    "Reads of a session a second": replace(SAVES, verb="GET", requests=100_000),
-    "Changed saves a second": replace(SAVES, requests=60_000),
+    results.READ_RATE: replace(SAVES, verb="GET", requests=100_000),
+    results.SAVE_RATE: replace(SAVES, requests=60_000),
 }
 
 # Runs one round of a load at some scale, and returns its figure.

@@ -12,6 +12,11 @@ def number(value: float) -> str:
     return f"{value:,.{0 if abs(value) >= 99.95 else 1 if abs(value) >= 9.995 else 2}f}"
 
 
+def quantity(value: float, unit: str) -> str:
+    """A figure without a unit is a count, which has no decimals if it is whole."""
+    return f"{value:,.0f}" if not unit and value == round(value) else f"{number(value)} {unit}".strip()
+
+
 def listing(items: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(items[:-1]), items[-1]]))
 
@@ -22,7 +27,7 @@ def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def paragraph(text: str) -> str:
-    return textwrap.fill(text, 110, break_long_words=False, break_on_hyphens=False)
+    return textwrap.fill(text, 100, break_long_words=False, break_on_hyphens=False)
 
 
 def blocks(*parts: str) -> str:

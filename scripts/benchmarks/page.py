@@ -1,8 +1,12 @@
-"""Writes the figures of the performance page, its chart, and the headline in the README."""
+"""Writes the figures of the manual: the performance page, the benchmarks, and the README's headline.
+
+Each figure stands on one of the two pages. Only the chart and the README repeat some.
+"""
 
 import math
 import re
 import statistics
+from collections.abc import Mapping
 from pathlib import Path
 
 from . import charts, figures, summaries
@@ -12,12 +16,30 @@ from .markdown import (
     listing,
     number,
     paragraph,
+    quantity,
     replace_block,
     table,
 )
-from .results import FIXED_MEMORY, SECTIONS, SESSION_TRAFFIC, Results, Run, Section
+from .results import (
+    PAGE_CPU,
+    PAGE_MEMORY,
+    SECTIONS,
+    SESSION_CPU,
+    SESSION_MEMORY,
+    Results,
+    Run,
+    Section,
+)
 
-PAGE, README, CHART = "docs/reference/performance.md", "README.md", "docs/images/benchmark.svg"
+PERFORMANCE, BENCHMARKS, README = "docs/reference/performance.md", "docs/internals/benchmarks.md", "README.md"
+PAGES = PERFORMANCE, BENCHMARKS, README
+CHART, CHART_LINK = "docs/images/benchmark.svg", "../images/benchmark.svg"
+CHART_PANELS = {
+    SESSION_CPU: "Session: CPU of a save",
+    SESSION_MEMORY: "Session: memory",
+    PAGE_CPU: "Page: CPU of a read",
+    PAGE_MEMORY: "Page: memory",
+}
 
 
 def maxima_table(section: Section) -> str:
@@ -43,10 +65,10 @@ def transposed_table(run: Run, units: dict[str, str]) -> str:
         return f"× {statistics.median(each):.{digits}f}{spread}"
 
     def row(column: str, unit: str) -> list[str]:
-        absolute = (f"{number(statistics.median(it[column]))} {unit}".strip() for it in run.values())
+        absolute = (quantity(statistics.median(it[column]), unit) for it in run.values())
         return [column, *absolute, *(ratio(it, column) for it in others)]
 
-    ratio_titles = ["ratio"] if len(others) == 1 else [f"ratio of {it}" for it in others]
+    ratio_titles = [f"{it} ÷ {first}" for it in others]
     return table(["", first, *others, *ratio_titles], (row(*it) for it in units.items()))
 
 
@@ -74,12 +96,27 @@ def section_text(section: Section, section_name: str = "") -> str:
     return blocks(table(["", *units], rows), paragraph(" ".join(notes)))
 
 
-def chart(deployed: Section) -> charts.Chart:
-    run = summaries.headline_run(deployed)
-    panels = {
-        heading: {name: figures.spread_of_rounds(run, name, column) for name in run}
-        for column, (_, heading) in summaries.HEADLINE_ROWS.items()
-    }
+def summary_text(deployed: Section, labels: dict[str, str]) -> str:
+    """The table of these rows of `deployed` under their labels, and a note on the rows that have no figures."""
+    pooled, units = figures.pooled(deployed), deployed["units"]
+    measured = {column: label for column, label in labels.items() if column in units}
+    run = {name: {label: row[column] for column, label in measured.items() if column in row} for name, row in pooled.items()}
+    notes = [f"“{label}” was not measured." for column, label in labels.items() if column not in measured]
+    return blocks(*transposed_tables(run, {label: units[column] for column, label in measured.items()}), paragraph(" ".join(notes)))
+
+
+def without_summary(deployed: Section) -> Section:
+    units = {column: unit for column, unit in deployed["units"].items() if column not in summaries.HEADLINE_ROWS}
+    return Section(setup=deployed["setup"], units=units, runs=deployed["runs"])
+
+
+def chart(deployed: Section) -> charts.Chart | None:
+    """Returns `None` if a row is missing."""
+    if not deployed["units"].keys() >= CHART_PANELS.keys():
+        return None
+    # The rows on throughput have other subjects.
+    run = {name: it for name, it in figures.pooled(deployed).items() if it.keys() >= CHART_PANELS.keys()}
+    panels = {heading: {name: figures.spread_of_rounds(run, name, column) for name in run} for column, heading in CHART_PANELS.items()}
     note = "Each store has three servers with disks. Lines span the rounds. Each panel has its own scale."
     return charts.Chart(f"A session and a cached page, relative to {next(iter(run))} (less is better)", note, panels)
 
@@ -110,28 +147,44 @@ def setup_text(results: Results, previous: str) -> str:
     return blocks(*texts, table(["subject", "settings"], settings.items()))
 
 
-def render(results: Results, page: str, readme: str) -> dict[str, str]:
-    """The new content of each file that `results` affect, by its path in the repository."""
+def benchmarks_page(results: Results, page: str) -> str:
     for name, section in results.items():
-        page = replace_block(page, name, section_text(section, name))
-    # A section lacks the rows whose tools are not installed.
-    strings, deployed = (results[it]["units"] if it in results else {} for it in ("strings", "deployed"))
-    has_headline = deployed.keys() >= summaries.HEADLINE_ROWS.keys()
-    if has_headline and FIXED_MEMORY in deployed and SESSION_TRAFFIC in strings and results.keys() >= summaries.SIZING_SECTIONS:
-        page = replace_block(page, "sizing", summaries.sizing(results))
+        page = replace_block(page, name, section_text(without_summary(section) if name == "deployed" else section, name))
     if results.keys() >= set(SECTIONS):
         page = replace_block(page, "noise", summaries.noise(results))
-    files = {PAGE: replace_block(page, "setup", setup_text(results, find_block(page, "setup")[1]))}
-    if has_headline:
-        drawn = chart(results["deployed"])
-        files[CHART] = charts.draw(drawn)
-        files[README] = replace_block(readme, "headline", blocks(summaries.headline(results["deployed"]), f"![{drawn.title}]({CHART})"))
+    return replace_block(page, "setup", setup_text(results, find_block(page, "setup")[1]))
+
+
+def performance_files(results: Results, page: str) -> dict[str, str]:
+    """The performance page and its chart. `results` must have `deployed`."""
+    deployed = results["deployed"]
+    for name, labels in summaries.SUMMARY_BLOCKS.items():
+        page = replace_block(page, name, summary_text(deployed, labels))
+    page = replace_block(page, "machine", paragraph(f"The machine has {deployed['setup']['machine']}."))
+    if sizing := summaries.sizing(results):
+        page = replace_block(page, "sizing", sizing)
+    if drawn := chart(deployed):
+        return {PERFORMANCE: replace_block(page, "chart", f"![{drawn.title}]({CHART_LINK})"), CHART: charts.draw(drawn)}
+    return {PERFORMANCE: replace_block(page, "chart", "")}
+
+
+def render(results: Results, pages: Mapping[str, str]) -> dict[str, str]:
+    """The new content of each file that `results` affect. It and `pages` are indexed by the path in the repository."""
+    files = {BENCHMARKS: benchmarks_page(results, pages[BENCHMARKS])}
+    if "deployed" in results:
+        files |= performance_files(results, pages[PERFORMANCE])
+        if headline := summaries.headline(results["deployed"]):
+            files[README] = replace_block(pages[README], "headline", headline)
     return files
+
+
+def read(repository: Path) -> dict[str, str]:
+    return {name: (repository / name).read_text(encoding="utf-8") for name in PAGES}
 
 
 def write(results: Results, repository: Path, destination: Path) -> list[Path]:
     """Fills the repository's pages with the results, and writes them below `destination`."""
-    files = render(results, *((repository / name).read_text(encoding="utf-8") for name in (PAGE, README)))
+    files = render(results, read(repository))
     for name, content in files.items():
         (destination / name).parent.mkdir(parents=True, exist_ok=True)
         (destination / name).write_text(content, encoding="utf-8")

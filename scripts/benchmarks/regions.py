@@ -18,7 +18,7 @@ from .long_link import LongLink
 from .plan import Plan, turns
 from .processes import free_addresses
 from .redis_port import await_highest_level
-from .results import REDIS, REMOTE_SAVE_TIME
+from .results import ATTEMPTS, REDIS, REMOTE_SAVE_TIME, SAVES_IN_PARTITION
 from .rows import ROUNDS, Figures, isolated
 from .sockets import connect
 from .strings import SESSION_230
@@ -26,12 +26,11 @@ from .subjects import running_cluster
 
 ROUND_TRIP_SECONDS = 0.08
 TIMED_SAVES = 25
-# In the partition, each region attempts this many saves, and waits this long for each.
-ATTEMPTS, PATIENCE_SECONDS = 20, 0.5
+# In the partition, a client waits this long for each save.
+PATIENCE_SECONDS = 0.5
 # The nodes listen here, because the link has their own addresses.
 BEHIND_LINK = "127.0.0.2"
 
-SAVES_IN_PARTITION = f"Saves taken in a partition, of {ATTEMPTS} in each region"
 UNITS = {REMOTE_SAVE_TIME: "ms", SAVES_IN_PARTITION: ""}
 
 

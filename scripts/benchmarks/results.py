@@ -7,6 +7,7 @@ from typing import TypedDict, cast
 # The subjects and columns that the summaries refer to.
 CAUSET = "causet, 3 replicas"
 REDIS, VALKEY = "Redis", "Valkey"
+AT_HOME = "the home"
 
 GET_64, PUT_64, PUT_1 = "GET, 64 connections", "PUT, 64 connections", "PUT, 1 connection"
 PUT_RATE = "PUTs a second"
@@ -15,6 +16,10 @@ SESSION_CPU, PAGE_CPU = "CPU of a changed save of 230 bytes", "CPU of a GET of 1
 SESSION_MEMORY, PAGE_MEMORY = "Memory of a changed session of 230 bytes", "Memory of a page"
 FIXED_MEMORY = "Memory of a server apart from its sessions"
 REMOTE_SAVE_TIME = "Time of a save in the second region, 80 ms from the first"
+# In the partition, each of the two regions attempts this many saves.
+ATTEMPTS = 20
+SAVES_IN_PARTITION = f"Saves taken in a partition, of {ATTEMPTS} in each region"
+READ_RATE, SAVE_RATE = "Reads of a session a second", "Changed saves a second"
 SESSION_TRAFFIC, PAGE_TRAFFIC = "Traffic of a changed save of 230 bytes", "traffic of a page, for each replica"
 
 # The reason in `Setup.missing` for a row that should have had figures.
@@ -48,7 +53,7 @@ class Section(TypedDict):
 
 Results = dict[str, Section]
 
-# The order of a run. `strings` is first, so that an interrupted run has the README's headline.
+# The order of a run.
 SECTIONS = (
     "strings", "costs", "redis-port", "sites", "deployed", "scripting", "collections", "batches", "patches", "large", "scale-out",
     "visibility", "footprint", "memory", "small-keys", "pauses", "eviction", "python", "django",

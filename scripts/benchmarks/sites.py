@@ -15,13 +15,13 @@ from . import instructions, redis
 from .plan import Plan, turns
 from .processes import Servers
 from .redis_port import GET, SET, await_highest_level
-from .results import Section
+from .results import AT_HOME, Section
 from .rows import ROUNDS, Figures, has_programs, isolated, section_of
 from .string_load import RANDOM, await_replicas, scaled
 from .string_servers import for_counting
 from .subjects import running_cluster
 
-NO_SITE, HOME, RELAY = "no site", "the home", "a relaying node"
+NO_SITE, HOME, RELAY = "no site", AT_HOME, "a relaying node"
 KEYS = 1_000
 ATTEMPTS = 3
 
