@@ -370,15 +370,22 @@ impl<R: Replies, G, W> Spans<R, G, W> {
         match operation {
             Operation::Write(_) => self.is_long(now_us),
             Operation::Get { key } | Operation::Query(key, _) => {
-                // A read by another node's transaction or script (marked by `as_of`) waits for a
-                // long span even if the span has not written the key to be read. That transaction's
-                // next read may concern a key that this span has written.
-                let is_in_group = metadata.as_of.is_some();
-                metadata.is_forwarded
-                    && (is_in_group && self.is_long(now_us) || self.has_written(key))
+                self.read_must_wait(key, metadata, now_us)
+            }
+            Operation::ReadPart(query) => {
+                let mut keys = query.selection.named_keys();
+                keys.any(|key| self.read_must_wait(key, metadata, now_us))
             }
             _ => false,
         }
+    }
+
+    fn read_must_wait(&mut self, key: &Key, metadata: &Metadata, now_us: u64) -> bool {
+        // A read by another node's transaction or script (marked by `as_of`) waits for a long span
+        // even if the span has not written the key to be read. That transaction's next read may
+        // concern a key that this span has written.
+        let is_in_group = metadata.as_of.is_some();
+        metadata.is_forwarded && (is_in_group && self.is_long(now_us) || self.has_written(key))
     }
 
     /// True if the open span has a write of `key`.

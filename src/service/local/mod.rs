@@ -177,7 +177,8 @@ async fn read_part(handle: &NodeHandle, request: PartRequest) -> Result<Part, Se
         .execute(operation, sent.clone(), request.wait)
         .await?;
     let lost = response.admitted.loss_report(&sent);
-    let metadata = response.updated_metadata(sent);
+    let mut metadata = response.updated_metadata(sent);
+    metadata.is_forwarded = false;
     match response.outcome {
         ClientOutcome::Part(part) => Ok(Part {
             kind: part.kind,

@@ -218,8 +218,10 @@ async fn execute_for(
     sender: Address,
     mut operation: ForwardedOperation,
 ) -> Result<ForwardResponse, ServiceError> {
-    if let ForwardedOperation::Kvs(request) = &mut operation {
-        request.metadata.is_forwarded = true;
+    match &mut operation {
+        ForwardedOperation::Kvs(request) => request.metadata.is_forwarded = true,
+        ForwardedOperation::ReadPart(request) => request.metadata.is_forwarded = true,
+        _ => {}
     }
     let is_write = !operation.is_repeatable();
     tokio::select! {

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-use causet::core::gate::GroupRequest;
+use causet::core::gate::{GroupRequest, Operation};
 use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::ShardRange;
 use causet::core::metadata::Metadata;
 use causet::core::redis::span::{LONG_SPAN_US, SPAN_MAX_US, SpanSize};
 use causet::core::replica::durability::persistence::SyncPolicy;
 use causet::core::request::ClientRefusal;
+use causet::core::store::Selection;
+use causet::core::wire::forward::PartQuery;
 use causet::core::wire::{PushRefusal, PushResponse, WriteBatch};
 use causet::core::write::Write;
 use causet::messages::causality::{
@@ -15,7 +18,7 @@ use causet::messages::causality::{
 };
 use tokio::sync::oneshot;
 
-use super::fixtures::{get, id, member, metadata, only, put, refusal, write};
+use super::fixtures::{get, id, key, member, metadata, only, put, refusal, write};
 use super::harness::{CONFIG, Harness, ToBroadcaster, ToStore};
 use super::persistence::serving_with_disk;
 use crate::support::{answered, in_virtual_time, pass};
@@ -219,6 +222,47 @@ fn other_writes_wait_for_a_long_span_within_limits_on_their_number_and_their_tim
         assert_eq!(node.applied().len(), 1, "one client has waited");
         assert!(!node.long_spans.get().is_open());
     });
+}
+
+#[test]
+fn a_forwarded_read_of_one_or_several_keys_waits_if_the_span_has_written_one_of_them() {
+    let part = |selection| {
+        Operation::ReadPart(Box::new(PartQuery {
+            shard_range: ShardRange::ALL,
+            selection,
+            is_repeated: false,
+            resume: None,
+        }))
+    };
+    let values = |names: [&str; 2]| part(Selection::of_keys(&names.map(key), 100));
+    let queries = |name| part(Selection::Queries([(key(name), Vec::new())].into()));
+    let cases = [
+        (get(), true),
+        (values(["a", "k"]), true),
+        (values(["a", "b"]), false),
+        (queries("k"), true),
+        (queries("a"), false),
+    ];
+    for (read, must_wait) in cases {
+        in_virtual_time(async {
+            let node = Harness::serving().await;
+            let group = node.open().await;
+            node.put(&[]).await;
+            let forwarded = Metadata {
+                is_forwarded: true,
+                ..metadata(&[])
+            };
+            let _response = node.request(read, forwarded, None);
+            pass(1).await;
+            let reads = || {
+                take!(node.store, ToStore::ReadKey).len()
+                    + take!(node.store, ToStore::ReadPart).len()
+            };
+            assert_eq!(reads(), usize::from(!must_wait));
+            node.close(group).await;
+            assert_eq!(reads(), usize::from(must_wait));
+        });
+    }
 }
 
 #[test]

@@ -91,6 +91,16 @@ impl Selection {
         Self::Keys { keys, bytes_max }
     }
 
+    /// Returns the keys that the selection lists. A page lists none.
+    pub(crate) fn named_keys(&self) -> impl Iterator<Item = &Key> {
+        let (keys, queries): (&[_], &[_]) = match self {
+            Self::Keys { keys, .. } => (keys, &[]),
+            Self::Queries(queries) => (&[], queries),
+            Self::Page(..) => (&[], &[]),
+        };
+        keys.iter().chain(queries.iter().map(|(key, _)| key))
+    }
+
     /// Returns the order of the entries.
     pub fn order(&self) -> KeyOrder {
         match self {
