@@ -70,11 +70,12 @@ fn a_script_that_must_wait_for_the_right_to_claim_starts_again() {
     );
     let rewrite = "local n = redis.call('GET', KEYS[1]) or 0 local b = 'b' redis.call('TYPE', b) redis.call('SET', KEYS[1], n + 1)";
     let mut second = send_script(node, rewrite, "n");
-    until(TIMEOUT, "the second script has read", || {
-        counted(node, &["commands_total", "\"GET\""]) > 0
-    });
-    first.finish(node);
+    // The waiting script ends the first one's old claims. Releasing the first one earlier would let
+    // both change `n` at once.
     second.expect_next("nil");
+    let reads = counted(node, &["commands_total", "\"GET\""]);
+    assert!(reads > 1, "the second script has read only once");
+    first.finish(node);
     second.expect("GET n", "2");
 }
 
