@@ -18,7 +18,7 @@ const COPIES: u32 = 8;
 /// The shard, the value, and whether the key expires.
 type State = BTreeMap<String, (Value, Value, bool)>;
 
-/// Runs the commands of the first block below this heading, in `dir`.
+/// Runs the commands of the first `sh` block below this heading, in `dir`.
 #[track_caller]
 fn follow(heading: &str, node: &Replica, dir: &TempDir) {
     let guide = fs::read_to_string(GUIDE).unwrap();
@@ -115,7 +115,7 @@ fn a_lost_shard_and_then_the_whole_cluster_are_restored_by_the_guide() {
     cluster[0].cli(&["reshard", "2"]).expect_code(0);
     write_round(&cluster[0], 1);
     let saved = state(&cluster[0]);
-    follow("Backups", &cluster[0], &backups);
+    follow("Back up", &cluster[0], &backups);
     write_round(&cluster[0], 2);
     let mut expected = state(&cluster[0]);
 
@@ -144,10 +144,10 @@ fn a_lost_shard_and_then_the_whole_cluster_are_restored_by_the_guide() {
         *value = merged;
     }
     await_well(&cluster[0]);
-    follow("Restoring a lost shard", &cluster[0], &backups);
+    follow("Restore a shard", &cluster[0], &backups);
     assert_restored(&cluster[0], &expected);
 
     start_empty(&mut cluster, &dir, &[0, 1, 2, 3]);
-    follow("Rolling a cluster back", &cluster[0], &backups);
+    follow("Restore a cluster", &cluster[0], &backups);
     assert_restored(&cluster[0], &saved);
 }
