@@ -1,4 +1,4 @@
-// The format of the cookie, which docs/reference/cookie.md specifies. It computes no signature.
+// The format of the cookie, which clients/cookie.md specifies. It computes no signature.
 
 /**
  * @typedef {object} Cookie One that has the right form. Its signature is not yet verified.

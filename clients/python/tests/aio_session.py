@@ -140,8 +140,9 @@ class RealNodes(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(blocking.get(self.prefix).value, "soup")
 
     def test_the_example_of_the_guide_runs(self):
-        page = (pathlib.Path(__file__).parents[3] / "docs/guides/asyncio.md").read_text("utf-8")
-        (code,) = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+        page = (pathlib.Path(__file__).parents[1] / "README.md").read_text("utf-8")
+        _, section = page.split("\n## asyncio\n")
+        (code,) = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
         nodes, printed = os.environ["NODES"].split(","), []
         code = re.sub(r"127.0.0.1:809(\d)", lambda node: nodes[int(node[1])], code)
         exec(code, {"print": lambda *it: printed.append(" ".join(map(str, it)))})  # noqa: S102

@@ -124,8 +124,9 @@ class Lists(unittest.TestCase):
 
 class Page(unittest.TestCase):
     def test_what_the_documentation_shows_can_be_run(self) -> None:
-        page = (pathlib.Path(__file__).parents[3] / "docs" / "guides" / "python.md").read_text("utf-8")
-        code = "\n".join(re.findall(r"```python\n(.*?)```", page, re.S))
+        page = (pathlib.Path(__file__).parents[1] / "README.md").read_text("utf-8")
+        blocking, _ = page.split("\n## asyncio\n")  # aio_session.py runs the rest, which needs h11.
+        code = "\n".join(re.findall(r"```python\n(.*?)```", blocking, re.S))
         self.assertIn("if_unchanged=entry", code)
         code = re.sub(r"http://127.0.0.1:809(\d)", lambda node: NODES[int(node[1])], code)
         with contextlib.redirect_stdout(io.StringIO()) as said:

@@ -101,7 +101,7 @@ fn the_guide_s_examples_print_what_their_comments_say() {
     let Some(mut node) = node_js() else {
         return;
     };
-    let blocks = include_str!("../../../docs/guides/javascript.md").split("```js\n");
+    let blocks = include_str!("../../../clients/js/README.md").split("```js\n");
     let code = blocks.skip(1).filter_map(|rest| rest.split("```").next());
     let mut program: String = code.collect();
     let cluster = Cluster::start(3);

@@ -1,4 +1,4 @@
-"""The format of the cookie that carries a session, which `docs/reference/cookie.md` specifies."""
+"""The format of the cookie that carries a session, which `clients/cookie.md` specifies."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Turns a request's cookies into a session, and that session into the cookies of the response.
 
-`docs/reference/cookie.md` has the rules. A response sets a cookie only if that protects a write, and
+`clients/cookie.md` has the rules. A response sets a cookie only if that protects a write, and
 removes only those that its new one covers.
 
 The parallel responses of one process to one browser are *siblings*. The cookie of one that has
