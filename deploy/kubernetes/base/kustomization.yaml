@@ -1,5 +1,5 @@
 # Three causet nodes with persistent volumes, without encryption or authentication. The overlay in
-# ../secure adds both. See docs/guides/kubernetes.md.
+# ../secure adds both. See deploy/kubernetes/README.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,5 +1,5 @@
 # Adds a nightly export to the secure overlay. Create the Secret `causet-backup` first, as
-# docs/guides/kubernetes.md shows.
+# deploy/kubernetes/README.md shows.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

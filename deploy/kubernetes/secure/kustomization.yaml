@@ -1,5 +1,5 @@
 # The base with a cluster secret, HTTPS and tokens. Create the Secret `causet-credentials` first, as
-# docs/guides/kubernetes.md shows.
+# deploy/kubernetes/README.md shows.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

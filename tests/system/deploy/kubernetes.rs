@@ -1,4 +1,4 @@
-//! The manifests in `deploy/kubernetes`, installed as `docs/guides/kubernetes.md` says.
+//! The manifests in `deploy/kubernetes`, installed as `deploy/kubernetes/README.md` says.
 //!
 //! A real API server validates them. No kubelet runs them: [`pods`] translates the pod template to
 //! Docker, and [`stateful_set`] takes the steps of the controller.

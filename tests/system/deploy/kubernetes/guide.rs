@@ -1,6 +1,6 @@
 //! Reads the code blocks of the guide, so that the tests run what its readers would.
 
-const GUIDE: &str = include_str!("../../../../docs/guides/kubernetes.md");
+const GUIDE: &str = include_str!("../../../../deploy/kubernetes/README.md");
 
 /// Returns the joined code blocks in `language` below the heading `section`.
 pub(super) fn code(section: &str, language: &str) -> String {
