@@ -1,5 +1,5 @@
 # The manual as a site; scripts/manual builds it. The hooks make the paths of pages relative to the
-# repository, expand `*` in the navigation, and check links and anchors.
+# repository, expand `*` in the navigation, check links and anchors, and write the redirects.
 site_name: causet
 site_description: A leaderless key-value store with causal consistency
 site_dir: target/manual
@@ -28,57 +28,41 @@ validation:
 
 nav:
   - Home: README.md
-  - docs/tutorial.md
-  - docs/guarantees.md
-  - docs/glossary.md
-  - Use it as Redis:
+  - Start:
+      - docs/tutorial.md
       - docs/guides/redis.md
+      - docs/guarantees.md
+  - Redis:
       - docs/guides/redis-production.md
-      - docs/guides/queues.md
+      - docs/guides/frameworks.md
+      - docs/guides/failures.md
       - docs/guides/move-from-redis.md
-      - examples/regions/README.md
-  - Write a program:
-      - docs/guides/web.md
-      - docs/guides/clients.md
-      - docs/guides/python.md
-      - docs/guides/asyncio.md
-      - docs/guides/rust.md
-      - docs/guides/javascript.md
+  - HTTP:
       - docs/guides/modelling.md
-      - docs/guides/watch.md
-      - examples/board/README.md
-  - Run a cluster:
+      - docs/guides/clients.md
+  - Operate:
       - docs/guides/deploy.md
-      - docs/guides/kubernetes.md
-      - docs/guides/console.md
       - docs/guides/security.md
+      - docs/guides/monitor.md
       - docs/guides/operate.md
-      - docs/guides/outages.md
-      - docs/guides/shards.md
-      - docs/guides/regions.md
       - docs/guides/backup.md
-      - docs/guides/upgrades.md
-      - docs/guides/import.md
-      - docs/guides/verify.md
   - Reference:
       - docs/reference/http.md
-      - docs/reference/admin-api.md
       - docs/reference/redis.md
-      - docs/reference/cli.md
       - docs/reference/settings.md
-      - docs/reference/metrics.md
-      - docs/reference/cookie.md
       - docs/reference/limits.md
       - docs/reference/performance.md
+  - Libraries and examples:
+      - clients/README.md
+      - clients/python/README.md
+      - clients/python/web.md
+      - clients/js/README.md
+      - clients/rust/README.md
+      - clients/cookie.md
+      - examples/regions/README.md
+      - examples/board/README.md
   - Internals:
-      - docs/internals/architecture.md
-      - docs/internals/protocol.md
-      - docs/internals/storage.md
-      - docs/internals/bounds.md
-      - docs/internals/compound-faults.md
-      - docs/internals/status.md
-      - docs/internals/testing.md
-      - docs/internals/checkers.md
+      - docs/internals/*.md
       - Decisions:
           - docs/internals/adr/README.md
           - docs/internals/adr/0*.md
@@ -86,3 +70,27 @@ nav:
       - CONTRIBUTING.md
       - CHANGELOG.md
       - SECURITY.md
+
+extra:
+  # Pages of earlier releases, and the pages that have their content now.
+  redirects:
+    docs/glossary.md: docs/guarantees.md#terms
+    docs/guides/asyncio.md: clients/python/README.md
+    docs/guides/console.md: docs/guides/monitor.md#console
+    docs/guides/import.md: docs/reference/settings.md#import
+    docs/guides/javascript.md: clients/js/README.md
+    docs/guides/kubernetes.md: deploy/kubernetes/README.md
+    docs/guides/outages.md: docs/guides/operate.md#outages
+    docs/guides/python.md: clients/python/README.md
+    docs/guides/queues.md: docs/guides/frameworks.md#job-queues
+    docs/guides/regions.md: docs/guides/deploy.md#several-regions
+    docs/guides/rust.md: clients/rust/README.md
+    docs/guides/shards.md: docs/guides/operate.md#shards
+    docs/guides/upgrades.md: docs/guides/backup.md#upgrade
+    docs/guides/verify.md: docs/reference/settings.md#verify
+    docs/guides/watch.md: docs/guides/modelling.md#watches
+    docs/guides/web.md: docs/guides/clients.md#middleware
+    docs/reference/admin-api.md: docs/reference/http.md#membership
+    docs/reference/cli.md: docs/reference/settings.md#selecting-a-node
+    docs/reference/cookie.md: clients/cookie.md
+    docs/reference/metrics.md: docs/reference/limits.md#metrics

@@ -31,6 +31,14 @@ from pygments.util import ClassNotFound
 REPOSITORY = Path(__file__).resolve().parents[2]
 IMAGE_SUFFIXES = (".png", ".svg", ".jpg", ".gif")
 URL_ATTRIBUTES = {"link_open": "href", "image": "src"}
+REDIRECT = """<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta http-equiv="refresh" content="0; url={url}">
+<title>This page has moved</title>
+<p>This page has <a href="{url}">moved</a>.</p>
+</html>
+"""
 
 Navigation = list[str | dict[str, "str | Navigation"]]
 
@@ -185,3 +193,18 @@ def on_page_content(_html: str, page: Page, files: Files, **_: object) -> str:
     html = re.sub(r"<code>(?=--[\w-]+</code>)", '<code class="flag">', html)
     # The theme colours code only within this class.
     return re.sub(r"(?s)<pre>.*?</pre>", r'<div class="highlight">\g<0></div>', html)
+
+
+def on_post_build(config: MkDocsConfig) -> None:
+    """Writes a page at each old address, which sends the browser on to the new one."""
+    for old, new in config.extra["redirects"].items():
+        path, _, anchor = new.partition("#")
+        if old in documents:
+            log.warning("%s exists, but has a redirect", old)
+        if path not in documents or (anchor and anchor not in documents[path].headings):
+            log.warning("%s redirects to %s, which does not exist", old, new)
+        source, target = (File(it, None, config.site_dir, config.use_directory_urls) for it in (old, path))
+        url = escape(target.url_relative_to(source) + (f"#{anchor}" if anchor else ""))
+        page = Path(source.abs_dest_path)
+        page.parent.mkdir(parents=True, exist_ok=True)
+        page.write_text(REDIRECT.format(url=url), encoding="utf-8")

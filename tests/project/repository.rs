@@ -60,13 +60,16 @@ fn compose_and_the_examples_publish_ports_on_loopback_only() {
     for file in [
         "compose.yaml",
         "compose.secure.yaml",
+        "README.md",
+        "docs/tutorial.md",
         "docs/guides/deploy.md",
         "examples/regions/compose.yaml",
     ] {
         let text = fs::read_to_string(Path::new(ROOT).join(file)).unwrap();
         for start in ["ports: [\"", " -p "] {
             published.extend(
-                text.split(start)
+                text.replace("redis-cli -p ", "")
+                    .split(start)
                     .skip(1)
                     .map(|it| it.lines().take(1).collect()),
             );

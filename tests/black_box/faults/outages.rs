@@ -1,4 +1,4 @@
-//! Faults that last; `docs/guides/outages.md` describes them.
+//! Faults that last; `docs/guides/operate.md` describes them.
 //!
 //! A low limit stands in for a large store.
 

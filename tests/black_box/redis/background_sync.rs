@@ -11,7 +11,7 @@ const SETTINGS: &[(&str, &str)] = &[("sync", "background"), ("sync-interval-ms",
 
 #[test]
 fn writes_pass_a_sync_into_the_next_segment_and_survive_a_crash() {
-    assert!(include_str!("../../../docs/guides/redis.md").contains("--sync background"));
+    assert!(include_str!("../../../docs/guides/redis-production.md").contains("--sync background"));
     let Some(disk) = FaultyDisk::new() else {
         return;
     };

@@ -7,7 +7,7 @@ use super::held_script::{HeldScript, foreign_names, peek};
 use super::{clients, counted, home_first};
 use crate::support::redis::{self, Client};
 use crate::support::waiting::sleep;
-use crate::support::{Cluster, Replica, TIMEOUT, slots, until};
+use crate::support::{Cluster, Replica, slots};
 
 /// Gives scripts that cannot finish the time to go as far as they can.
 const HEAD_START: Duration = Duration::from_millis(300);
