@@ -26,10 +26,11 @@ RUN touch src/main.rs src/lib.rs clients/rust/src/lib.rs \
 
 FROM debian:bookworm-slim
 # Existing volumes belong to 999:999, so these IDs must never change. A new volume that is mounted at
-# /data or /credentials inherits the owner of that directory.
+# /data or /credentials inherits the owner of that directory. Commands such as `causet put` keep their
+# session file in the home directory.
 RUN groupadd --system --gid 999 causet \
  && useradd --system --uid 999 --gid 999 --no-create-home --shell /usr/sbin/nologin causet \
- && install --directory --owner causet --group causet /data /credentials
+ && install --directory --owner causet --group causet /data /credentials /home/causet
 # The commands verify a node by these authorities unless they are given a CA file.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /build/target/release/causet /usr/local/bin/causet

@@ -16,9 +16,12 @@ services:
       CAUSET_REDIS_SITE: main
       CAUSET_SYNC: background
     ports: ["127.0.0.1:6379:6379"]
+    stop_grace_period: &grace 45s # Running Redis scripts finish first.
   bob:
     environment: *redis
     ports: ["127.0.0.1:6380:6379"]
+    stop_grace_period: *grace
   carol:
     environment: *redis
     ports: ["127.0.0.1:6381:6379"]
+    stop_grace_period: *grace
