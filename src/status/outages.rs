@@ -237,8 +237,8 @@ pub(super) fn lost_data(cluster: &ClusterSnapshot) -> Vec<Finding> {
             format!("shard {shard} lost data {} ago", format_duration(age_s)),
             &format!(
                 "the nodes with its only copies started without them, or were forgotten; unless \
-                 you have done either, bring back one of their disks, or else restore a backup \
-                 with causet import --shard {shard} --merge"
+                 you have restored the data, bring back one of their disks, or else restore a \
+                 backup with causet import --shard {shard} --merge"
             ),
         )
     };

@@ -95,6 +95,9 @@ defaults
     timeout check 2s
     timeout client 1h
     timeout server 1h
+    # HAProxy looks the nodes' names up only when it starts, and leaves out a name that is unknown
+    # then. Reload it after a node's IP address has changed, or its name is known again.
+    default-server init-addr last,libc,none
 
 listen causet
     bind "${{REDIS_BIND-127.0.0.1:{BALANCER_PORT}}}"

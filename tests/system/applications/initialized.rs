@@ -279,3 +279,19 @@ fn django_and_celery_work_through_a_cut_a_lost_region_a_take_over_and_the_return
         );
     }
 }
+
+/// The name of a stopped container or pod leaves the DNS, and no name resolves without a network.
+#[test]
+fn a_load_balancer_can_start_while_the_name_of_a_node_is_unknown() {
+    let Some(()) = haproxy::require() else {
+        return;
+    };
+    let dir = temp_dir();
+    let mut init = causet(&["init", "--region", "east=a.invalid,b.invalid"]);
+    init.current_dir(dir.path());
+    run(init).expect_code(0);
+    let mut check = Command::new("unshare");
+    check.args(["--map-root-user", "--net", "haproxy", "-c", "-f"]);
+    check.arg(path_in(&dir, "haproxy-east.cfg"));
+    run(check).expect_code(0);
+}

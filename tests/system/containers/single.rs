@@ -151,6 +151,17 @@ fn the_user_is_numeric_and_owns_the_data_directory() {
 }
 
 #[test]
+fn a_command_in_the_container_saves_its_session() {
+    let Some(container) = Container::run("session", &[], &[]) else {
+        return;
+    };
+    let script = "causet put k v && test -s ~/.local/state/causet/session.json";
+    await_check("the session is saved", || {
+        docker::try_run(&["exec", &container.0, "sh", "-c", script]).map(drop)
+    });
+}
+
+#[test]
 fn a_nearly_full_disk_refuses_new_values_but_allows_reads_and_deletes() {
     let options = [PUBLISH, "--read-only", "--tmpfs=/disk:size=128m,mode=1777"];
     let arguments = ["replica", "--alone-at=127.0.0.1:8090", "--data-dir=/disk"];
