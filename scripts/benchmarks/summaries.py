@@ -38,7 +38,7 @@ PRICE_ROWS = {
     SESSION_CPU: "CPU time to save a session of 230 bytes",
     SESSION_MEMORY: "Memory for a session of 230 bytes",
     PAGE_CPU: "CPU time to read a cached page of 100 KB",
-    PAGE_MEMORY: "Memory for a cached page of 20 to 100 KB",
+    PAGE_MEMORY: "Average memory for a cached page of 20 to 100 KB, which causet compresses",
 }
 # Indexed by the name of a block of the performance page.
 SUMMARY_BLOCKS = {"gain": GAIN_ROWS, "throughput": THROUGHPUT_ROWS, "price": PRICE_ROWS}
