@@ -13,7 +13,7 @@ use super::harness::{Harness, Setup, ToBroadcaster, ToStore};
 use crate::builders::{key, value};
 use crate::support::in_virtual_time;
 
-async fn evict(node: &Harness, names: &[&str]) -> Vec<Write> {
+pub(super) async fn evict(node: &Harness, names: &[&str]) -> Vec<Write> {
     let keys = names.iter().map(|name| key(name)).collect();
     node.send(EvictKeys { keys }).await;
     only(take!(node.store, ToStore::ApplyEvictions)).writes

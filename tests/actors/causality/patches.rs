@@ -15,6 +15,7 @@ use causet::messages::causality::{RaiseLevel, StoreLimitCrossed};
 use causet::messages::peers::LinkChanged;
 use causet::messages::store::{CheckWrite, WriteChecked};
 
+use super::eviction::evict;
 use super::fixtures::{address, approved, id, key, only, write};
 use super::harness::{Harness, Setup, ToStore};
 use crate::support::{in_virtual_time, pass};
@@ -170,6 +171,16 @@ fn a_new_version_of_the_key_repeats_the_check() {
         node.put(&[]).await;
         assert_eq!(node.approve().await, 0);
         let _acknowledgement = node.push(write(id(2, 500), &[])).await;
+        assert_eq!([node.approve().await, node.approve().await], [0, 1]);
+    });
+}
+
+#[test]
+fn an_eviction_of_the_key_repeats_the_check() {
+    in_virtual_time(async {
+        let node = Harness::upgraded().await;
+        let _response = node.submit(increment(), &[]).await;
+        assert_eq!(evict(&node, &["k"]).await.len(), 1);
         assert_eq!([node.approve().await, node.approve().await], [0, 1]);
     });
 }

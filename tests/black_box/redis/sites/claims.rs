@@ -12,6 +12,10 @@ use crate::support::{Cluster, Replica, slots};
 /// Gives scripts that cannot finish the time to go as far as they can.
 const HEAD_START: Duration = Duration::from_millis(300);
 
+/// Reads its key, and then uses an undeclared key that its source does not reveal.
+const REWRITE: &str = "local n = redis.call('GET', KEYS[1]) or 0 local b = 'b' \
+                       redis.call('TYPE', b) redis.call('SET', KEYS[1], n + 1)";
+
 fn send_script(node: &Replica, source: &str, key: &str) -> Client {
     let mut client = Client::of(node);
     client
@@ -68,8 +72,7 @@ fn a_script_that_must_wait_for_the_right_to_claim_starts_again() {
         "redis.call('TYPE', 'a')",
         "redis.call('INCR', 'n')",
     );
-    let rewrite = "local n = redis.call('GET', KEYS[1]) or 0 local b = 'b' redis.call('TYPE', b) redis.call('SET', KEYS[1], n + 1)";
-    let mut second = send_script(node, rewrite, "n");
+    let mut second = send_script(node, REWRITE, "n");
     // The waiting script ends the first one's old claims. Releasing the first one earlier would let
     // both change `n` at once.
     second.expect_next("nil");
@@ -77,6 +80,19 @@ fn a_script_that_must_wait_for_the_right_to_claim_starts_again() {
     assert!(reads > 1, "the second script has read only once");
     first.finish(node);
     second.expect("GET n", "2");
+}
+
+#[test]
+fn a_script_that_has_claimed_before_waits_for_the_right_and_runs_once() {
+    let cluster = redis::site(1, &[]);
+    let node = &cluster[0];
+    send_script(node, REWRITE, "n").expect_next("nil");
+    let reads = || counted(node, &["commands_total", "\"GET\""]);
+    let earlier = reads();
+    let holder = HeldScript::start(node, "latch", "redis.call('TYPE', 'a')", "");
+    send_script(node, REWRITE, "n").expect_next("nil");
+    assert_eq!(reads(), earlier + 1);
+    holder.finish(node);
 }
 
 #[test]
