@@ -38,6 +38,9 @@ class Bridge:
     def __iter__(self):
         return self if isinstance(self.inner, AsyncIterator) else iter(self.inner)
 
+    def __getitem__(self, key):
+        return self.inner[key]
+
     def __next__(self):
         try:
             return in_loop(self.inner.__anext__)
