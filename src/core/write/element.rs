@@ -16,6 +16,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::core::id::timestamp::Timestamp;
 
@@ -199,6 +200,12 @@ impl StreamId {
     /// Returns the label of an entry with this ID.
     pub fn entry_label(self, nonce: u64) -> Arc<str> {
         with_nonce(self.digits(), nonce)
+    }
+
+    /// Returns the label under which an import writes an entry with this ID. `json` is the entry
+    /// in its stored form. The label is the same if the import is repeated.
+    pub(crate) fn imported_label(self, json: &str) -> Arc<str> {
+        self.entry_label(xxh3_64(json.as_bytes()))
     }
 
     /// Returns the label of the mark, the hidden element that keeps this ID after its entry is

@@ -27,6 +27,9 @@ pub(super) enum ImportOutcome {
     /// The key exists but lacks parts of the exported value, because a patch has recreated the key
     /// since the export. Holds the key and a description of those parts. Nothing was written.
     KeptIncomplete(String, String),
+    /// The entry is a list or a stream, which `--merge` cannot merge, and a client has created its
+    /// key since the export. Holds the key. Nothing was written.
+    KeptUnmerged(String),
     /// The key exists, and could not be compared with the entry for this reason. Nothing was
     /// written.
     KeptUnexamined(String),
@@ -57,6 +60,9 @@ pub(super) struct Report {
     /// The number of existing keys that were left as they are, although they lack parts of their
     /// entries.
     incomplete: u64,
+    /// The number of lists and streams that were not merged into a key that is newer than the
+    /// export.
+    unmerged: u64,
     /// The reason why some existing keys could not be compared with their entries.
     unexamined: Option<String>,
     merged: u64,
@@ -98,6 +104,14 @@ impl Report {
                 self.kept += 1;
                 self.incomplete += 1;
                 KeyCounter::overwrite(&format!("{place}: key {key:?}: kept, but it lacks {parts}"));
+            }
+            ImportOutcome::KeptUnmerged(key) => {
+                self.kept += 1;
+                self.unmerged += 1;
+                KeyCounter::overwrite(&format!(
+                    "{place}: key {key:?}: kept, but it was created after the backup, and may \
+                     lack the backup's elements"
+                ));
             }
             ImportOutcome::KeptUnexamined(reason) => {
                 self.kept += 1;
@@ -183,6 +197,13 @@ impl Report {
             let keys = pluralize(self.incomplete, "key");
             KeyCounter::overwrite(&format!(
                 "warning: parts are missing from {keys}; if a shard was lost, --shard ID --merge restores them"
+            ));
+        }
+        if self.unmerged > 0 {
+            let keys = pluralize(self.unmerged, "key");
+            KeyCounter::overwrite(&format!(
+                "warning: lists and streams are not merged, which affects {keys}; to get the \
+                 backup's elements instead, delete or rename such a key, and repeat the command"
             ));
         }
         if let Some(reason) = &self.unexamined {

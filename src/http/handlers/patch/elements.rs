@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use serde_json::value::RawValue;
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::core::write::Value;
 use crate::core::write::boxes::{self, JsonForm};
@@ -51,10 +50,7 @@ pub(super) fn stream(json: &RawValue) -> Result<Patch, String> {
         }
         let texts: Vec<_> = fields.iter().map(Value::json).collect();
         let entry = format!("[{}]", texts.join(","));
-        Ok((
-            id.entry_label(xxh3_64(entry.as_bytes())),
-            Some(Value::from_trusted(&entry)),
-        ))
+        Ok((id.imported_label(&entry), Some(Value::from_trusted(&entry))))
     });
     patch_of(ElementKind::Stream, entries.collect::<Result<_, String>>()?)
 }

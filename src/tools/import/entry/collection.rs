@@ -5,12 +5,14 @@
 //! the slice borrows the entry's text. This module does no I/O.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use serde::Deserialize;
 
 use super::ImportEntry;
 use crate::core::accounting::databases::REDIS_KEY_ROOT;
 use crate::core::write::boxes::is_box_name;
+use crate::core::write::element::{StreamId, imported_label};
 use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
 use crate::redis::portable::{self, StreamView};
@@ -49,7 +51,15 @@ pub(crate) struct CollectionPart<'a> {
     content: Option<&'a str>,
 }
 
-impl CollectionPart<'_> {
+impl<'a> CollectionPart<'a> {
+    /// Returns a part without content, for a read. `name` is a JSON string.
+    pub(crate) fn named(name: &'a str) -> Self {
+        Self {
+            name,
+            content: None,
+        }
+    }
+
     /// Returns the JSON text of this field or member in a patch: `name:content`, or only the name.
     pub(crate) fn text(&self) -> String {
         match self.content {
@@ -136,6 +146,21 @@ impl<'a> Collection<'a> {
             }
             Some(slice)
         })
+    }
+
+    /// Returns the label under which an import stores the last element of a list or a stream.
+    /// Returns `None` for a stream without entries, and for the other types.
+    pub(crate) fn last_element_label(self) -> Option<Arc<str>> {
+        match self.kind {
+            CollectionType::List => Some(imported_label(u32::try_from(self.count - 1).ok()?)),
+            CollectionType::Stream => {
+                let entries = parts(self.json).filter(|it| it.content != Some("null"));
+                let last = entries.last()?;
+                let id = StreamId::parse(last.label()?.as_bytes(), 0)?;
+                Some(id.imported_label(last.content?))
+            }
+            CollectionType::Hash | CollectionType::Set | CollectionType::SortedSet => None,
+        }
     }
 
     /// Returns the patch that adds `slice`, as JSON text without braces.

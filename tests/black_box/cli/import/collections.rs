@@ -128,6 +128,39 @@ fn absent_collections_are_created_and_those_that_were_never_lost_are_kept() {
 }
 
 #[test]
+fn a_merge_names_the_lists_and_streams_that_clients_have_created_since_the_backup() {
+    let start = || redis::node(&[("redis-site", "a"), ("redis-db", "0=queue:a")]).start();
+    let source = start();
+    Client::of(&source).run_all(["RPUSH jobs a b", "XADD log 1-1 f a é 7", "RPUSH other a"]);
+    let backup = source.cli(&["export", "-o", "-"]).expect_code(0).stdout;
+    let output = import(&source, &MERGE, &backup).expect_code(0);
+    assert_says(&output, "3 exist and are kept");
+    assert!(!output.stderr.contains("kept, but"), "{output:?}");
+
+    let target = start();
+    let mut client = Client::of(&target);
+    client.run_all(["RPUSH jobs c", "XADD log 2-1 f c", "SADD other c"]);
+    let before = contents(&target);
+    for flags in [&[&MERGE[..], &["--dry-run"]].concat(), &MERGE[..]] {
+        let output = import(&target, flags, &backup).expect_code(0);
+        for key in ["jobs", "log", "other"] {
+            assert_says(&output, &format!(r#""redis/0/{key}": kept, but it was"#));
+        }
+        assert_says(&output, "not merged, which affects 3 keys");
+        assert_eq!(contents(&target), before);
+    }
+
+    client.run_all(["RENAME jobs newer", "DEL log other"]);
+    for totals in ["3 keys created", "3 exist and are kept"] {
+        let output = import(&target, &MERGE, &backup).expect_code(0);
+        assert_says(&output, totals);
+        assert!(!output.stderr.contains("kept, but"), "{output:?}");
+    }
+    client.expect("LLEN jobs", "2");
+    client.expect("LLEN newer", "1");
+}
+
+#[test]
 fn a_merge_never_mixes_a_hash_and_a_sorted_set() {
     for parts in [1, PARTS] {
         let source = node();

@@ -46,6 +46,13 @@ pub(super) struct ReportedCollection {
     has: Vec<bool>,
 }
 
+impl ReportedCollection {
+    /// True if the collection contains every field, member or element that the read has named.
+    pub(super) fn has_all(&self) -> bool {
+        self.has.iter().all(|it| *it)
+    }
+}
+
 /// The parts of an exported entry that the existing key lacks, each as JSON text.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Gap {

@@ -2,6 +2,7 @@
 //! with its exported value, and reports the fields, members and increments that the key has lost.
 //! `--merge` also restores them.
 
+mod elements;
 mod gaps;
 mod sliced;
 
@@ -85,9 +86,7 @@ impl KeptKeys {
         let mut small = Vec::new();
         for (place, entry) in entries {
             if entry.elements.is_some() {
-                // A list or a stream is never merged: the elements that the stored key lacks may be
-                // jobs that have run since the export.
-                outcomes.push((*place, ImportOutcome::Kept));
+                outcomes.push((*place, self.examine_elements(at, entry, metadata).await));
             } else if entry.value.len() > WHOLE_MAX_BYTES
                 && let Some(outcome) = self.examine_in_slices(at, entry, metadata).await
             {
