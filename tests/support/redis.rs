@@ -289,12 +289,14 @@ impl Client {
         Self::open(&endpoint(node), TIMEOUT).unwrap()
     }
 
-    /// Connects within `timeout`, and sends the endpoint's token.
+    /// Connects within `timeout`, and sends the endpoint's token. A reply may also take `timeout`,
+    /// or four times [`TIMEOUT`] if that is longer.
     pub(crate) fn open(to: &Endpoint, timeout: Duration) -> io::Result<Self> {
         let socket = TcpStream::connect_timeout(&to.address, timeout)?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(4 * TIMEOUT))?;
-        socket.set_write_timeout(Some(4 * TIMEOUT))?;
+        let reply_timeout = timeout.max(4 * TIMEOUT);
+        socket.set_read_timeout(Some(reply_timeout))?;
+        socket.set_write_timeout(Some(reply_timeout))?;
         let mut client = Self(BufReader::new(Stream::over(socket, to.tls.clone())?));
         if let Some(token) = &to.token
             && let Some(code) = client.try_call(&["AUTH", token])?.code()
