@@ -87,9 +87,12 @@ fn a_collection_that_is_too_large_to_read_is_explained_and_not_editable() {
         let fields = format!(r#""fields":{{"{number}":"{}"}}"#, "x".repeat(1 << 20));
         replica.patch(&encode(key), &fields, &Metadata::none());
     }
+    // The list has only this key. A typed prefix would reload the list while the key is opened.
     browser.open(&format!("{}/#/keys", replica.url()));
-    open_key(&browser, key, key);
+    browser.await_texts(KEYS, &[key]);
     browser.await_texts("#keys .preview", &["33 fields"]);
+    browser.press("#row-0", ENTER);
+    browser.await_texts("#editor-title", &[key]);
     browser.await_text("#editor", "This hash of 33 fields is too large");
     browser.await_texts("#save", &[]);
     browser.expect_no_errors(&[("/kvs/redis", "status of 413")]);
