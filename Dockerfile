@@ -1,4 +1,4 @@
-FROM rust:1-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /build
 # Set these to "off" and "1" for a slower node that builds minutes sooner.
 ARG CARGO_PROFILE_RELEASE_LTO

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Creates the Dockerfile's two base images on a machine that cannot pull from a registry:
 #   debian:bookworm-slim     built with debootstrap
-#   rust:1-slim-bookworm     the same, plus gcc and this machine's Rust toolchain
-# Existing images are kept. Needs root, Docker and a Debian mirror. The first run takes about 90 s.
+#   rust:1.N-slim-bookworm   the same, plus gcc and this machine's Rust toolchain
+# Existing images are kept, unless their Rust differs from this machine's. Needs root, Docker and a
+# Debian mirror. The first run takes about 90 s.
 set -euo pipefail
 
 have() { docker image inspect "$1" >/dev/null 2>&1; }
@@ -21,7 +22,8 @@ if ! have debian:bookworm-slim; then
   tar -C "$work/rootfs" -c . | docker import - debian:bookworm-slim >/dev/null
 fi
 
-if ! have rust:1-slim-bookworm; then
+rust_image=$(grep -o -m 1 'rust:[^ ]*' "$(dirname "$0")/../Dockerfile")
+if ! have "$rust_image" || [[ $(docker run --rm "$rust_image" rustc -V) != "$(rustc -V)" ]]; then
   mkdir -p "$work/rust/toolchain"
   # Leave out `share`: its 50,000 documentation files are half of the toolchain.
   cp -a "$(rustc --print sysroot)"/{bin,lib} "$work/rust/toolchain"
@@ -34,5 +36,5 @@ COPY toolchain /usr/local/rust
 COPY ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 ENV PATH=/usr/local/rust/bin:$PATH
 EOF
-  DOCKER_BUILDKIT=0 quietly docker build -t rust:1-slim-bookworm "$work/rust"
+  DOCKER_BUILDKIT=0 quietly docker build -t "$rust_image" "$work/rust"
 fi

@@ -27,8 +27,6 @@
 //! Comments cite the manual. "Contract §2" is section 2 of `docs/reference/http.md`, "protocol §6"
 //! is section 6 of `docs/internals/protocol.md`, and "ADR 14" is in `docs/internals/adr/`.
 
-#![forbid(unsafe_code)]
-
 pub mod actors;
 pub mod budget;
 pub mod checker;

@@ -13,6 +13,9 @@ on:
 permissions:
   contents: read
 
+env:
+  RUSTUP_TOOLCHAIN: "1.100"
+
 jobs:
   test:
     runs-on: ubuntu-24.04
@@ -29,6 +32,7 @@ jobs:
           sudo apt-get install --yes --no-install-recommends faketime python3-urllib3 redis-server
           conda create --quiet --yes --prefix ~/valkey --override-channels --channel conda-forge valkey-server=9
           sudo ln -s ~/valkey/bin/valkey-server /usr/local/bin
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component rustfmt
       - run: cargo fmt --all --check
       - run: cargo test --locked
       - run: cargo test-long
@@ -56,6 +60,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: scripts/release ${TAG:+--tag "$TAG"}
         env:
           TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}

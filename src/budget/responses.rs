@@ -58,8 +58,10 @@ impl ResponseBudget {
         let own: usize = buffers.iter().map(|(_, length)| length).sum();
         let fits = usage.bytes <= self.limit.max(own);
         drop(usage);
+        // If the buffers do not fit, dropping the hold takes them out of the budget again.
         let budget = self.clone();
-        Some(Hold { budget, buffers }).filter(|_| fits)
+        let hold = Hold { budget, buffers };
+        fits.then_some(hold)
     }
 
     /// Returns a [`Charge`] of 0 bytes, which counts a growing or shrinking buffer in this budget.

@@ -1,6 +1,5 @@
 //! `causet reshard` and `causet add-member`: change which replicas own which keys.
 
-use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -201,7 +200,7 @@ fn with_advice(reason: String) -> String {
 
 /// Polls the cluster's status forever, and prints the progress of the shard change to standard
 /// error whenever the progress differs from the last line printed.
-async fn report_progress(client: &AdminClient, node: &Endpoint) -> Infallible {
+async fn report_progress(client: &AdminClient, node: &Endpoint) -> ! {
     let mut last_line = String::new();
     loop {
         sleep(PROGRESS_POLL_INTERVAL).await;

@@ -454,7 +454,7 @@ impl KeyCells {
     /// Returns the earliest and the latest deadline among the key's version and its expiry buckets.
     /// Values that are already removed do not count.
     fn ends(&self) -> TimeBounds {
-        let mut ends = self.buckets().map(ExpiryBuckets::ends).unwrap_or_default();
+        let mut ends = self.buckets().map_or_default(ExpiryBuckets::ends);
         let until = self.incarnations.lifetime().live_until();
         if until > Timestamp::ZERO {
             ends.include(until);

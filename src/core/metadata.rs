@@ -32,6 +32,7 @@ pub mod json_integer;
 pub mod waiver;
 
 use std::fmt;
+use std::fmt::NumBuffer;
 use std::sync::Arc;
 
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
@@ -115,11 +116,14 @@ impl Metadata {
     /// Returns the JSON form, on one line.
     pub fn to_json(&self) -> String {
         let mut json = String::with_capacity(160);
-        let mut digits = itoa::Buffer::new();
-        json.extend([r#"{"stamp":"#, digits.format(self.timestamp.as_u64())]);
+        let mut digits = NumBuffer::new();
+        json.extend([
+            r#"{"stamp":"#,
+            self.timestamp.as_u64().format_into(&mut digits),
+        ]);
         for (name, number) in [("base", self.deps.base.as_u64()), ("read", self.read_token)] {
             if number != 0 {
-                json.extend([",\"", name, "\":", digits.format(number)]);
+                json.extend([",\"", name, "\":", number.format_into(&mut digits)]);
             }
         }
         json.push_str(r#","clocks":"#);

@@ -31,7 +31,6 @@ pub mod share;
 mod string;
 pub mod value;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -280,7 +279,7 @@ impl BorrowedVersion<'_> {
     /// Converts to an owned version without validating the value. Use it only for data that this
     /// node has persisted itself.
     pub(crate) fn into_trusted(self) -> Version {
-        let trust = |bytes: &[u8]| Ok::<_, Infallible>(Value::trusted_within(&Bytes::new(), bytes));
+        let trust = |bytes: &[u8]| Ok::<_, !>(Value::trusted_within(&Bytes::new(), bytes));
         let Ok(version) = self.try_into_version(trust);
         version
     }

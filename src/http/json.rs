@@ -66,7 +66,7 @@ pub(super) fn members<'a, const N: usize>(
     body: &'a [u8],
     names: [&'static str; N],
 ) -> Result<Members<'a, N>, String> {
-    let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
+    let body = body.trim_prefix(BYTE_ORDER_MARK);
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(Members::NONE);
     }

@@ -5,6 +5,7 @@ pub(super) mod events;
 mod parts;
 
 use std::borrow::BorrowMut;
+use std::fmt::NumBuffer;
 
 use actix_web::HttpResponse;
 use actix_web::body::MessageBody;
@@ -73,7 +74,10 @@ pub(super) fn push_string(body: &mut String, text: &str) {
 /// appends `wanted`, the requested number, if fewer replicas have the write.
 pub(super) fn push_replicas(body: &mut String, replicas: Option<usize>, wanted: usize) {
     if let Some(replicas) = replicas {
-        body.extend([r#","replicas":"#, itoa::Buffer::new().format(replicas)]);
+        body.extend([
+            r#","replicas":"#,
+            replicas.format_into(&mut NumBuffer::new()),
+        ]);
         if replicas < wanted {
             body.extend([r#","replicas-requested":"#, &wanted.to_string()]);
         }

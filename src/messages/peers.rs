@@ -2,7 +2,6 @@
 //! forwards most messages unchanged to the right `PeerLink`.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
@@ -133,7 +132,7 @@ pub struct RelayOpened {
 pub struct SayGoodbye {
     /// Signals completion by closing. Each link holds a clone of this sender until it has written
     /// its goodbye, so the channel closes once all links have done so.
-    pub pending: mpsc::Sender<Infallible>,
+    pub pending: mpsc::Sender<!>,
 }
 
 /// `View` → `Broadcaster`: lists the peers that need a `PeerLink` actor. `View` sends it at startup

@@ -2,7 +2,6 @@
 //! that it publishes.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -52,12 +51,12 @@ pub struct TakeOver {
 /// A handover of that role to another node waits until all clones of the permit are dropped.
 #[derive(Debug, Clone)]
 pub struct HomePermit {
-    _in_use: Arc<oneshot::Sender<Infallible>>,
+    _in_use: Arc<oneshot::Sender<!>>,
 }
 
 impl HomePermit {
     /// Returns a permit, and a channel that closes when its last clone is dropped.
-    pub(crate) fn new() -> (Self, oneshot::Receiver<Infallible>) {
+    pub(crate) fn new() -> (Self, oneshot::Receiver<!>) {
         let (sender, returned) = oneshot::channel();
         (
             Self {

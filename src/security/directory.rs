@@ -64,7 +64,7 @@ pub enum DirectoryError {
 /// A description of the valid values.
 pub fn parse_host(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
-    match ServerName::try_from(text.strip_prefix("*.").unwrap_or(text)) {
+    match ServerName::try_from(text.trim_prefix("*.")) {
         Ok(ServerName::DnsName(_)) => Ok(text.trim_end_matches('.').to_ascii_lowercase()),
         Ok(ip) if !text.starts_with('*') => Ok(ip.to_str().into_owned()),
         _ => Err("expected a host name or an IP address, without a scheme or a port"),

@@ -185,7 +185,7 @@ impl SameKey {
     fn check_key(&self, presented: &[u8], intermediates: &[CertificateDer]) -> Result<(), Error> {
         let is_same = *presented == *self.public && intermediates.is_empty();
         let other_key = CertificateError::ApplicationVerificationFailure;
-        is_same.then_some(()).ok_or(other_key.into())
+        is_same.ok_or(other_key.into())
     }
 
     /// Checks the signature against this node's own key, whichever key was presented.

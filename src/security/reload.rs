@@ -274,7 +274,7 @@ mod tests {
         let error = source.error("too early");
         let check = move |_: &String, _: &String| {
             let passes = passes.load(Ordering::Relaxed);
-            passes.then_some(()).ok_or_else(|| error.clone())
+            passes.ok_or_else(|| error.clone())
         };
         let parse = |[file]: &[TextFile; 1]| Ok(file.text().to_owned());
         let text = reloader.follow_checked([source.clone()], parse, check);

@@ -164,7 +164,9 @@ fn decode(text: &str) -> Result<[u8; SECRET_BYTES], String> {
 /// True if `secret` is clearly not random: it repeats few bytes, is a sequence, or is ASCII text.
 fn is_obviously_chosen(secret: &[u8]) -> bool {
     let values = secret.iter().copied().collect_set();
-    let steps = secret.windows(2).map(|pair| pair[1].wrapping_sub(pair[0]));
+    let steps = secret
+        .array_windows()
+        .map(|[one, next]| next.wrapping_sub(*one));
     let steps = steps.collect_set();
     let is_text = (secret.iter()).all(|it| it.is_ascii_graphic() || it.is_ascii_whitespace());
     values.len().min(steps.len()) < DISTINCT_MIN || is_text

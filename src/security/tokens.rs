@@ -162,7 +162,7 @@ mod tests {
         let cache = TokenCache::default();
         let name = |tokens: &Arc<Tokens>, presented: &str| {
             let token = cache.find(tokens, presented.as_bytes());
-            token.map(|it| it.name().to_owned()).unwrap_or_default()
+            token.map_or_default(|it| it.name().to_owned())
         };
         let load = |file: String| Arc::new(parse(&file).unwrap());
         let both = load(line("a", &a) + &line("b", &b));
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn a_file_without_entries_is_valid() {
         for text in ["", "\n", "# nothing yet\r\n"] {
-            assert!(parse(text).unwrap().sorted().is_empty());
+            assert_eq!(parse(text).unwrap().sorted(), []);
         }
     }
 

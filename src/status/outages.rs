@@ -64,7 +64,7 @@ pub(super) fn lost_members(cluster: &ClusterSnapshot) -> Vec<Address> {
 fn hung_disk(replica: &ReplicaSnapshot) -> Option<Finding> {
     replica.is_disk_hung().then(|| {
         let path = replica.gauges.directory.as_ref();
-        let path = path.map(|path| format!(" ({path})")).unwrap_or_default();
+        let path = path.map_or_default(|path| format!(" ({path})"));
         Finding::new(
             format!("the disk of {}{path} does not respond", replica.address),
             "check its volume and the kernel log; the node takes no writes, and returns when the \

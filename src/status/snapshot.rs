@@ -232,7 +232,7 @@ fn describe(
         digest: report.and_then(|it| it.digest.clone()),
         denial: responses.denials.get(&address).cloned(),
     };
-    replica.set_gauges(report.map(|it| it.gauges.clone()).unwrap_or_default());
+    replica.set_gauges(report.map_or_default(|it| it.gauges.clone()));
     if report.is_none() {
         let mut reports = responses.reports();
         replica.zone = reports.find_map(|it| it.status.member(address)?.zone.clone());

@@ -7,7 +7,6 @@
 //! a queue.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -70,16 +69,13 @@ pub(super) struct Upload {
 }
 
 impl MessageBody for Upload {
-    type Error = Infallible;
+    type Error = !;
 
     fn size(&self) -> BodySize {
         BodySize::Sized(self.total_bytes as u64)
     }
 
-    fn poll_next(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Bytes, Infallible>>> {
+    fn poll_next(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Bytes, !>>> {
         let length = self.remaining.len().min(PIECE_BYTES);
         let piece = self.remaining.split_to(length);
         self.progress

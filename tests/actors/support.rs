@@ -14,7 +14,7 @@ use causet::time::WallClock;
 use tokio::sync::oneshot;
 
 /// A test that runs for longer than this in virtual time fails.
-const VIRTUAL_TIME_MAX: Duration = Duration::from_secs(3 * 3_600);
+const VIRTUAL_TIME_MAX: Duration = Duration::from_hours(3);
 
 /// Runs `test` on an actix system whose clock advances only while every task is idle.
 pub(crate) fn in_virtual_time(test: impl Future<Output = ()>) {

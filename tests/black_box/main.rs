@@ -5,8 +5,6 @@
 //! program. Select a folder with a filter: `cargo test --test black_box api::`.
 //! [`support::slots`] limits how many tests run at once.
 
-#![expect(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
-
 mod api;
 mod cli;
 mod clients;

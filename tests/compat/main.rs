@@ -4,8 +4,6 @@
 //! `tests/fixtures/protocol-N/`, in both directions. A failure means that this build cannot run
 //! beside a released node: change the code, never the file.
 
-#![expect(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
-
 mod fixture;
 mod protocol_10;
 mod protocol_11;

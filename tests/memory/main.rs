@@ -2,8 +2,6 @@
 //!
 //! The allocator counts the whole process, so this program has only one test.
 
-#![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test case")]
-
 use std::sync::Arc;
 
 use causet::core::clock::watermark::Watermark;

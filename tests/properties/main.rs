@@ -4,8 +4,6 @@
 //! Tests that use [`seeded`] try the same cases in every run. Set `PROPTEST_RNG_SEED` to try other
 //! cases, and `PROPTEST_CASES` to try more.
 
-#![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test case")]
-
 mod ageing;
 mod checker;
 mod clocks;

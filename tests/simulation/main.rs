@@ -1,7 +1,5 @@
 //! Tests of whole clusters: the real actors in one thread, on a simulated network, in virtual time.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod away;
 mod bounds;
 mod cluster;

@@ -187,7 +187,7 @@ fn keys_stay_writable_when_their_old_owners_are_forgotten_and_all_others_restart
         let keys = (0..KEYS).map(|n| format!("key{n}"));
         let gone = keys.filter(|key| map.shard_of(&Key::new(key).unwrap()) == last);
         let gone: Vec<_> = gone.collect();
-        assert!(!gone.is_empty());
+        assert_ne!(gone, [""; 0]);
         for at in &down {
             cluster.crash(*at);
         }
@@ -237,7 +237,7 @@ fn the_last_node_left_after_a_reshard_still_serves_the_keys_that_it_owned() {
         let keys = (0..KEYS).map(|n| format!("key{n}"));
         let owned = keys.filter(|key| map.shard_of(&Key::new(key).unwrap()) == own);
         let owned: Vec<_> = owned.collect();
-        assert!(!owned.is_empty());
+        assert_ne!(owned, [""; 0]);
         for key in owned {
             let (status, _) = cluster
                 .send_simple(ENTRY, KvsMethod::Get, &key, &metadata)

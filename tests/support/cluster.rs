@@ -219,7 +219,7 @@ impl Cluster {
                 let watermarks = self[node].digest()["floors"].take();
                 let passed = |name: &String| watermarks[name].as_u64() >= Some(present);
                 let all = names.iter().all(passed);
-                all.then_some(()).ok_or((self[node].name(), watermarks))
+                all.ok_or((self[node].name(), watermarks))
             })
         });
     }

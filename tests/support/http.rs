@@ -170,7 +170,7 @@ impl Connection {
     /// Returns the start of a request with this connection's token, if any, as its first header.
     fn with_token(&self, start: &[u8]) -> Vec<u8> {
         let line = |token| format!("Authorization: Bearer {token}\r\n");
-        let line = self.token.as_ref().map(line).unwrap_or_default();
+        let line = self.token.as_ref().map_or_default(line);
         let newline = start.iter().position(|&byte| byte == b'\n');
         let (request_line, rest) = start.split_at(newline.expect("a request line") + 1);
         [request_line, line.as_bytes(), rest].concat()

@@ -74,7 +74,7 @@ pub(crate) fn await_caught_up(node: &Replica) {
 pub(crate) fn await_well(node: &Replica) {
     eventually(LONG_TIMEOUT, "the cluster is well", || {
         let output = node.cli(&["status"]);
-        (output.code == Some(0)).then_some(()).ok_or(output)
+        (output.code == Some(0)).ok_or(output)
     });
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn await_problem(node: &Replica, words: &[&str]) {
             let problems = status["problems"].as_array().unwrap();
             let problems: Vec<String> = problems.iter().map(Value::to_string).collect();
             let matches = |problem: &String| words.iter().all(|word| problem.contains(word));
-            problems.iter().any(matches).then_some(()).ok_or(problems)
+            problems.iter().any(matches).ok_or(problems)
         },
     );
 }

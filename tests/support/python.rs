@@ -83,7 +83,7 @@ impl RoamingClients {
                 *count > before.get(client).copied().unwrap_or(0) + rounds
             });
             let all = advanced.count() == Self::CLIENTS;
-            all.then_some(()).ok_or(now)
+            all.ok_or(now)
         });
     }
 

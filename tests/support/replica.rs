@@ -45,7 +45,7 @@ impl ReplicaBuilder {
     /// Uses a fixed address, whose port the caller must have reserved with [`ports`].
     pub(crate) fn fixed(address: SocketAddr) -> Self {
         let secured = Secured::for_this_test();
-        let settings = secured.as_ref().map(Secured::settings).unwrap_or_default();
+        let settings = secured.as_ref().map_or_default(Secured::settings);
         Self {
             address,
             listen: Some(address.ip()),
@@ -473,7 +473,7 @@ impl Replica {
         eventually(TIMEOUT, &format!("{name} is {expected}"), || {
             let value = self.gauge(name);
             let matches = (value - f64::from(expected)).abs() < 0.5;
-            matches.then_some(()).ok_or(value)
+            matches.ok_or(value)
         });
     }
 

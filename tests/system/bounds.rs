@@ -50,9 +50,7 @@ fn check_views(cluster: &Cluster, observers: &[usize], members: &[usize]) -> Res
     observers.iter().try_for_each(|&node| {
         let view = cluster[node].view();
         let is_expected = view == cluster.names_of(members);
-        is_expected
-            .then_some(())
-            .ok_or(format!("node {node} sees {view:?}"))
+        is_expected.ok_or(format!("node {node} sees {view:?}"))
     })
 }
 
@@ -117,7 +115,7 @@ fn full_views_stay_full_and_drop_a_member_that_never_starts_after_ten_seconds() 
             assert!(view.contains(&absent) || is_over, "{:?}", started.elapsed());
         }
         let is_dropped = views.iter().all(|view| !view.contains(&absent));
-        is_dropped.then_some(()).ok_or(format!("{views:?}"))
+        is_dropped.ok_or(format!("{views:?}"))
     });
 }
 
@@ -177,9 +175,7 @@ fn after_a_partition_heals_no_data_flows_at_first_and_replicas_converge_in_five_
         let has_arrived = statuses == [200; 2] && value == "2";
         let has_converged =
             has_arrived && cluster[0].digest()["hash"] == cluster[1].digest()["hash"];
-        has_converged
-            .then_some(())
-            .ok_or(format!("{statuses:?}, {value}"))
+        has_converged.ok_or(format!("{statuses:?}, {value}"))
     });
 }
 

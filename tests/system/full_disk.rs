@@ -46,7 +46,7 @@ fn await_log_below(directory: &str, bytes: u64) {
     eventually(TIMEOUT, "the log shrinks", || {
         let files = segments(directory).into_iter().flat_map(fs::metadata);
         let total: u64 = files.map(|it| it.len()).sum();
-        (total < bytes).then_some(()).ok_or(total)
+        (total < bytes).ok_or(total)
     });
 }
 

@@ -3,8 +3,6 @@
 //!
 //! `cargo test` leaves them out. Run them with `cargo test --test system`.
 
-#![expect(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
-
 #[cfg(target_os = "linux")]
 mod applications;
 mod asyncio;

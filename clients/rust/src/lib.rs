@@ -90,8 +90,6 @@
 //! only for a mirror, and to probe a node that has not responded. The client looks up host names on
 //! short-lived threads, which hold up neither a call's deadline nor the shutdown of the runtime.
 
-#![forbid(unsafe_code)]
-
 mod access_token;
 mod attempt;
 mod batch;

@@ -60,7 +60,7 @@ impl FromStr for Address {
         if !is_https && !scheme.eq_ignore_ascii_case("http") {
             return Err(invalid("only http and https are supported"));
         }
-        let rest = rest.strip_suffix('/').unwrap_or(rest);
+        let rest = rest.trim_suffix('/');
         if rest.contains(['/', '?', '#']) {
             return Err(invalid("it has a path"));
         }

@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// gap does not count as the node's silence.
 const SUSPENSION_MIN: Duration = Duration::from_secs(1);
 /// The distance of a deadline that no attempt reaches.
-const DECADE: Duration = Duration::from_secs(3_650 * 86_400);
+const DECADE: Duration = Duration::from_hours(87600);
 
 /// The time limits of one attempt.
 #[derive(Debug, Clone, Copy)]

@@ -275,7 +275,7 @@ mod tests {
         let context = &mut Context::from_waker(Waker::noop());
         let mut text = String::new();
         while !text.ends_with('$') {
-            let mut byte = [b'$'];
+            let mut byte = *b"$";
             let read = carrier.poll_read(context, &mut ReadBuf::new(&mut byte))?;
             if read.is_pending() {
                 break;

@@ -154,7 +154,7 @@ impl Connection {
             RelayFrame::Publication(chunk) => {
                 let id = chunk.id;
                 if let Some(message) = self.publications.add(chunk) {
-                    let bytes = message.map(|it| it.bytes).unwrap_or_default();
+                    let bytes = message.map_or_default(|it| it.bytes);
                     self.port
                         .tell(SiteEvent::MessagePublished(channel.clone(), id, bytes));
                 }

@@ -1,7 +1,6 @@
 //! Hands the role of the home (the node that runs a site's Redis commands) over to another node.
 //! Tracks the permits that running commands hold, and the requests that wait for the handover.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
@@ -60,7 +59,7 @@ impl Handovers {
         &mut self,
         scope: Scope,
         role: HomeRole,
-    ) -> Option<oneshot::Receiver<Infallible>> {
+    ) -> Option<oneshot::Receiver<!>> {
         let present = &mut self.permits[scope as usize];
         if role == HomeRole::Sender {
             *present = None;

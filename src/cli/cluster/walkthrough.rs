@@ -62,7 +62,7 @@ fn redis_urls(plan: &ClusterPlan) -> String {
     };
     let lines = plan.redis_ports.iter().enumerate().map(|(index, port)| {
         let site = plan.redis_sites.get(index);
-        let site = site.map(|it| format!("  (site {it})")).unwrap_or_default();
+        let site = site.map_or_default(|it| format!("  (site {it})"));
         format!("  {start}127.0.0.1:{port}{site}")
     });
     format!("\nRedis URLs:\n{}\n", lines.collect::<Vec<_>>().join("\n"))

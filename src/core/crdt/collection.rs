@@ -238,7 +238,7 @@ impl<'a> Collection<'a> {
         let parts = version.into_iter().flat_map(|it| it.after(None));
         parts.filter_map(move |part| {
             let label = part.label.as_bytes();
-            let state = self.cells.map(|it| it.field(label)).unwrap_or_default();
+            let state = self.cells.map_or_default(|it| it.field(label));
             let shown = (!state.overrides_version).then(|| state.over(|| Some(part.json)))?;
             Some((shown.score(label)?, part.label))
         })

@@ -3,6 +3,7 @@
 pub(super) mod form;
 
 use std::cmp::Reverse;
+use std::fmt::NumBuffer;
 use std::sync::Arc;
 
 use super::KeyCells;
@@ -235,7 +236,7 @@ impl KeyCells {
         }
         match (value_type, detail) {
             (ValueType::Counter, _) => Some(Value::from_trusted(
-                itoa::Buffer::new().format(Counter(live).sum()),
+                Counter(live).sum().format_into(&mut NumBuffer::new()),
             )),
             (ValueType::Object | ValueType::Set | ValueType::Elements(_), Detail::Value) => None,
             _ => Some(Value::from_trusted("null")),

@@ -431,7 +431,7 @@ mod tests {
     #[test]
     fn a_shard_without_an_owner_in_the_view_has_no_candidates() {
         let topology = topology(&[1, 3], &[]);
-        assert!(topology.candidates(S1, OwnerChoice::Nearest).is_empty());
+        assert_eq!(topology.candidates(S1, OwnerChoice::Nearest), []);
         assert!(!topology.is_reachable(member(2).address()));
     }
 }

@@ -215,7 +215,7 @@ pub(crate) fn into_bytes(text: Cow<'_, str>) -> Cow<'_, [u8]> {
 
 /// Returns the content of a JSON string. Any other JSON is returned unchanged.
 pub(crate) fn text(json: &str) -> Cow<'_, str> {
-    match json.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+    match json.strip_circumfix('"', '"') {
         Some(content) if !content.contains('\\') => content.into(),
         Some(_) => serde_json::from_str(json).map_or(json.into(), Cow::Owned),
         None => json.into(),

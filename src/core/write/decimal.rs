@@ -4,6 +4,7 @@
 //! fixed-point numbers add exactly, and have 17 decimal places, as many as Redis prints.
 
 use std::fmt;
+use std::fmt::NumBuffer;
 
 use serde::{Deserialize, Serialize};
 
@@ -88,8 +89,8 @@ impl From<i64> for Decimal {
 impl fmt::Display for Decimal {
     /// Prints no exponent, and no zero at the end of a fraction.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut buffer = itoa::Buffer::new();
-        let digits = buffer.format(self.0.unsigned_abs());
+        let mut buffer = NumBuffer::new();
+        let digits = self.0.unsigned_abs().format_into(&mut buffer);
         let (whole, fraction) = digits.split_at(digits.len().saturating_sub(DECIMALS));
         if self.0.is_negative() {
             f.write_str("-")?;
@@ -108,7 +109,7 @@ fn round(text: &[u8]) -> Option<(Decimal, bool)> {
         return None;
     }
     let text = str::from_utf8(text).ok()?;
-    let magnitude = text.strip_prefix(['-', '+']).unwrap_or(text);
+    let magnitude = text.trim_prefix(['-', '+']);
     let (mantissa, exponent) = magnitude.split_once(['e', 'E']).unwrap_or((magnitude, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let exponent = exponent

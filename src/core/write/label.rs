@@ -67,9 +67,7 @@ pub(crate) fn compare(one: &[u8], other: &[u8]) -> Ordering {
 /// Returns the length in bytes of the labels' common prefix, rounded down to whole characters.
 fn shared_characters_len(one: &[u8], other: &[u8]) -> usize {
     const BLOCK_BYTES: usize = 32;
-    let blocks = one
-        .chunks_exact(BLOCK_BYTES)
-        .zip(other.chunks_exact(BLOCK_BYTES));
+    let blocks = std::iter::zip(one.as_chunks::<BLOCK_BYTES>().0, other.as_chunks().0);
     let mut len = BLOCK_BYTES * blocks.take_while(|(one, other)| one == other).count();
     let bytes = one[len..].iter().zip(&other[len..]);
     len += bytes.take_while(|(one, other)| one == other).count();

@@ -50,7 +50,7 @@ impl Score {
     /// Returns the score as the JSON string that is stored in the member's field.
     pub fn to_value(self) -> Value {
         let text = self.to_text();
-        Value::from_trusted(&["\"", text.strip_suffix(".0").unwrap_or(&text), "\""].concat())
+        Value::from_trusted(&["\"", text.trim_suffix(".0"), "\""].concat())
     }
 
     /// Returns the number.

@@ -1,7 +1,6 @@
 //! `GET /watch`: streams the changes to all keys that start with a given prefix, as server-sent
 //! events.
 
-use std::convert::Infallible;
 use std::future::ready;
 use std::rc::Rc;
 
@@ -49,7 +48,7 @@ pub(in crate::http) async fn watch(request: &Request<'_>) -> Result<HttpResponse
         .insert_header((CACHE_CONTROL, "no-store, no-transform"))
         .insert_header(("x-accel-buffering", "no"))
         .force_close()
-        .streaming(pieces.map(Ok::<_, Infallible>)))
+        .streaming(pieces.map(Ok::<_, !>)))
 }
 
 /// Returns a function that tells whether the request's token may still read `prefix`.

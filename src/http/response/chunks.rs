@@ -2,7 +2,6 @@
 //! connection's write buffer. Without chunks, every connection would hold a copy of the whole body.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -52,16 +51,13 @@ impl SharedBody {
 }
 
 impl MessageBody for SharedBody {
-    type Error = Infallible;
+    type Error = !;
 
     fn size(&self) -> BodySize {
         BodySize::Sized(self.parts.iter().map(|part| part.len() as u64).sum())
     }
 
-    fn poll_next(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Bytes, Infallible>>> {
+    fn poll_next(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Bytes, !>>> {
         let chunk_bytes = self.chunk_bytes;
         while let Some(part) = self.parts.front_mut() {
             if !part.is_empty() {

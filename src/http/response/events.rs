@@ -81,7 +81,7 @@ fn render_change(change: KeyChange, cursor: &str) -> impl Iterator<Item = Bytes>
     let member = value.as_ref().map_or("", |_| r#","value":"#);
     let head = format!("event: {name}\nid: {cursor}\ndata: {{\"key\":{key}{member}");
     let tail = format!(",\"causal-metadata\":{}}}\n\n", change.metadata.to_json());
-    let mut rest = value.map(Bytes::from_owner).unwrap_or_default();
+    let mut rest = value.map_or_default(Bytes::from_owner);
     let mut head = head.into_bytes();
     let mut tail = Some(tail);
     std::iter::from_fn(move || {

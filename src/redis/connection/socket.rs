@@ -57,7 +57,7 @@ impl<'a, S: ClientStream> Socket<'a, S> {
     ) -> io::Result<bool> {
         let mut has_progressed = false;
         while !out.unsent().is_empty() {
-            match Pin::new(&mut self.stream).poll_write(task, out.unsent())? {
+            match Pin::new(&mut *self.stream).poll_write(task, out.unsent())? {
                 Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Poll::Ready(count) => {
                     self.statistics.sent_bytes.add(count);
@@ -69,7 +69,7 @@ impl<'a, S: ClientStream> Socket<'a, S> {
             self.is_unflushed = true;
             self.is_reader_stalled = false;
         }
-        if self.is_unflushed && Pin::new(&mut self.stream).poll_flush(task)?.is_ready() {
+        if self.is_unflushed && Pin::new(&mut *self.stream).poll_flush(task)?.is_ready() {
             self.is_unflushed = false;
             has_progressed = true;
         }
@@ -84,7 +84,7 @@ impl<'a, S: ClientStream> Socket<'a, S> {
     ) -> Poll<io::Result<()>> {
         let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
         let mut buffer = ReadBuf::uninit(&mut space);
-        ready!(Pin::new(&mut self.stream).poll_read(task, &mut buffer))?;
+        ready!(Pin::new(&mut *self.stream).poll_read(task, &mut buffer))?;
         self.has_input_ended = buffer.filled().is_empty();
         self.statistics.received_bytes.add(buffer.filled().len());
         input.receive(buffer.filled());

@@ -116,7 +116,7 @@ async fn try_all(
         context.store.open_group(&mut context.caller).await?;
     }
     let room = context.caller.group.as_ref().map(|it| it.room.with_reserve);
-    (trial.map(|it| it.bytes) <= room).then_some(()).ok_or(FULL)
+    (trial.map(|it| it.bytes) <= room).ok_or(FULL)
 }
 
 fn additions_in(context: &Context) -> Option<usize> {

@@ -68,8 +68,7 @@ impl GroupScripts {
             .site
             .as_ref()
             .filter(|_| !self.hashes.is_empty());
-        site.map(|it| it.scripting.habits().of(&self.hashes))
-            .unwrap_or_default()
+        site.map_or_default(|it| it.scripting.habits().of(&self.hashes))
     }
 
     /// Records that the scripts have run on the node to which they were delegated, so that the

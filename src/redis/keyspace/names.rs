@@ -1,6 +1,7 @@
 //! Maps a database and a Redis key name to the stored key, and back.
 
 use std::borrow::Cow;
+use std::fmt::NumBuffer;
 
 use crate::core::accounting::databases::{DATABASES, REDIS_KEY_ROOT};
 use crate::core::id::Key;
@@ -42,7 +43,7 @@ impl Database {
         let label = escape(name);
         let mut text = String::with_capacity(REDIS_KEY_ROOT.len() + "15/".len() + label.len());
         text.push_str(REDIS_KEY_ROOT);
-        text.push_str(itoa::Buffer::new().format(self.0));
+        text.push_str(self.0.format_into(&mut NumBuffer::new()));
         text.push('/');
         text + &label
     }

@@ -1,5 +1,7 @@
 //! Turns the arguments of `redis.call` into a command, and the command's reply into a Lua value.
 
+use std::fmt::NumBuffer;
+
 use mlua::{Error, Lua, Result, Table, Value};
 
 use super::buffer::Charge;
@@ -55,7 +57,7 @@ pub(super) fn arguments<'a>(
                 }
                 bytes.to_vec()
             }
-            Value::Integer(integer) => itoa::Buffer::new().format(integer).into(),
+            Value::Integer(integer) => integer.format_into(&mut NumBuffer::new()).into(),
             Value::Number(float) => number::format(float, 17).into_bytes(),
             _ => {
                 return Err(Error::runtime(

@@ -132,7 +132,7 @@ impl TimeMeter {
     pub(super) fn become_heavy(&mut self) -> Result<(), Limit> {
         let may_go_on =
             std::mem::replace(&mut self.is_heavy, true) || self.ticket.try_become_heavy();
-        may_go_on.then_some(()).ok_or(Limit::HeavyRuns)
+        may_go_on.ok_or(Limit::HeavyRuns)
     }
 
     pub(super) fn check(&mut self) -> Result<(), Limit> {

@@ -1,5 +1,7 @@
 //! Converts a script's result into RESP by Redis' rules. No conversion runs a metamethod.
 
+use std::fmt::NumBuffer;
+
 use mlua::{Result, Table, Value};
 
 use super::buffer::Buffer;
@@ -115,8 +117,9 @@ impl ReplyEncoder<'_> {
         self.output.push(b"\r\n")
     }
 
-    fn header(&mut self, kind: u8, integer: impl itoa::Integer) -> Result<()> {
-        self.line(kind, itoa::Buffer::new().format(integer).as_bytes())
+    fn header(&mut self, kind: u8, integer: impl TryInto<i64>) -> Result<()> {
+        let integer = integer.try_into().unwrap_or(i64::MAX);
+        self.line(kind, integer.format_into(&mut NumBuffer::new()).as_bytes())
     }
 
     /// Writes a one-line reply. Line breaks become spaces, so that a script cannot forge a second

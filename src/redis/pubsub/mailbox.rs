@@ -2,6 +2,7 @@
 //! by all its subscribers.
 
 use std::collections::VecDeque;
+use std::fmt::NumBuffer;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 
@@ -37,10 +38,10 @@ impl Piece {
         let mut bytes = Vec::with_capacity(strings.iter().map(|it| it.len() + 16).sum());
         bytes.extend_from_slice(start);
         for string in strings {
-            let mut digits = itoa::Buffer::new();
+            let mut digits = NumBuffer::new();
             for part in [
                 b"$",
-                digits.format(string.len()).as_bytes(),
+                string.len().format_into(&mut digits).as_bytes(),
                 b"\r\n",
                 string,
                 b"\r\n",

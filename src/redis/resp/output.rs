@@ -279,8 +279,6 @@ impl Output {
                 "the reply exceeds {limit} bytes (--bodies-max-bytes); ask for less at a time, as SCAN does"
             )));
         }
-        self.charge_for(added)
-            .then_some(())
-            .ok_or(CommandError::NoRoom)
+        self.charge_for(added).ok_or(CommandError::NoRoom)
     }
 }

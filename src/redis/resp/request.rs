@@ -1,5 +1,7 @@
 //! A command's name and arguments, as the client has sent them.
 
+use std::fmt::NumBuffer;
+
 /// The estimated memory overhead of one argument while its command runs, such as a key's lock or an
 /// entry in a patch.
 pub(crate) const ARGUMENT_WEIGHT: usize = 96;
@@ -109,8 +111,9 @@ pub(crate) fn is_word(argument: &[u8], word: &str) -> bool {
 }
 
 /// Appends a line of RESP with the byte for its type, and a number.
-pub(super) fn write_header(output: &mut Vec<u8>, kind: u8, number: impl itoa::Integer) {
+pub(super) fn write_header(output: &mut Vec<u8>, kind: u8, number: impl TryInto<i64>) {
+    let number = number.try_into().unwrap_or(i64::MAX);
     output.push(kind);
-    output.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    output.extend_from_slice(number.format_into(&mut NumBuffer::new()).as_bytes());
     output.extend_from_slice(b"\r\n");
 }

@@ -489,8 +489,7 @@ impl<'r> OutgoingRelay<'r> {
             let decisions = self
                 .all
                 .decides()
-                .map(|_| response.written.clone())
-                .unwrap_or_default();
+                .map_or_default(|_| response.written.clone());
             let history = RelayedHistory {
                 metadata: response.metadata,
                 decided: decisions,

@@ -29,7 +29,7 @@ async fn a_refusal_on_a_link_fails_over_like_that_of_a_call() {
     let response = node.router.kvs(put(REMOTE)).await;
     assert_eq!(response, Ok(kvs_response(KeyOutcome::Created)));
     assert_eq!(node.actors().link_receivers, [2, 4].map(address));
-    assert!(node.take_calls().is_empty());
+    assert_eq!(node.take_calls(), []);
 }
 
 #[actix_rt::test]
@@ -49,7 +49,7 @@ async fn only_a_read_is_repeated_after_its_connection_has_ended() {
     assert_eq!(written, Err(ServiceError::ForwardUnanswered));
     assert_eq!(node.actors().link_receivers.len(), 1);
     assert!(node.router.kvs(get(REMOTE)).await.is_ok());
-    assert!(node.take_calls().is_empty());
+    assert_eq!(node.take_calls(), []);
 }
 
 #[actix_rt::test]

@@ -33,7 +33,7 @@ async fn a_local_write_returns_metadata_that_covers_it_and_calls_no_peer() {
     );
     let id = write_after(1, 5, &[]).id();
     assert_eq!(response.metadata.deps.clock.get(&id.writer), id.timestamp);
-    assert!(node.take_calls().is_empty());
+    assert_eq!(node.take_calls(), []);
 }
 
 #[actix_rt::test]

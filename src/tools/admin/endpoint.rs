@@ -78,7 +78,7 @@ impl FromStr for Endpoint {
             "https" => true,
             _ => return Err(ParseEndpointError::Malformed),
         };
-        let authority = authority.strip_suffix('/').unwrap_or(authority);
+        let authority = authority.trim_suffix('/');
         let uri: Uri = format!("http://{authority}/")
             .parse()
             .map_err(|_| ParseEndpointError::Malformed)?;

@@ -10,6 +10,8 @@
 //! Reads of etcd use its `serializable` mode, in which the server contacts no other replica. Reads
 //! of causet and webdis contact no other replica either.
 
+use std::fmt::NumBuffer;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -219,7 +221,12 @@ impl Requests {
                 append("Content-Type: application/json\r\n");
             }
             append("Content-Length: ");
-            append(itoa::Buffer::new().format(body.iter().map(|it| it.len()).sum::<usize>()));
+            append(
+                body.iter()
+                    .map(|it| it.len())
+                    .sum::<usize>()
+                    .format_into(&mut NumBuffer::new()),
+            );
             append("\r\n");
         }
         append("\r\n");

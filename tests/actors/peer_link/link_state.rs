@@ -219,7 +219,7 @@ fn a_removed_peer_or_a_guest_gets_heartbeats_but_exchanges_no_writes() {
             assert_eq!(link.batch_refusal().await, Some(refusal));
             assert_eq!(link.carries_writes().await, (false, false));
             link.tick().await;
-            assert!(!link.remote().take_frames().is_empty());
+            assert_ne!(link.remote().take_frames(), []);
         }
         link.set_role(LinkRole::Member).await;
         assert_eq!(link.carries_writes().await, (true, true));

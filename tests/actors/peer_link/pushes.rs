@@ -137,7 +137,7 @@ fn writes_made_before_the_link_is_up_are_never_pushed() {
         let mut link = Fixture::dialling().await;
         link.push([1]).await;
         link.answer_dial(identity(2)).await;
-        assert!(link.take_pushes().is_empty());
+        assert_eq!(link.take_pushes(), Vec::<Vec<u64>>::new());
     });
 }
 

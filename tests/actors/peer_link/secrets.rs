@@ -71,7 +71,7 @@ fn a_slow_tls_handshake_causes_no_further_dial_and_is_not_part_of_the_round_trip
         pass(599).await;
         remote.send_bytes(&hello(identity(2)).encode()).await;
         pass(1).await;
-        assert!(link.transport.dials().is_empty());
+        assert_eq!(link.transport.dials(), [false; 0]);
         let round_trip = link.metrics.link_round_trip.with_label_values(&[PEER]);
         assert!((round_trip.get() - 0.6).abs() < 0.01, "{round_trip:?}");
     });

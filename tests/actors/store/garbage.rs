@@ -172,7 +172,7 @@ fn only_the_slots_of_the_active_map_count_against_the_limit() {
             ..collect_upto(0)
         });
         store.apply([put("a", 1), put("b", 2), put("c", 3)]);
-        assert!(store.store_full_reports().await.is_empty());
+        assert_eq!(store.store_full_reports().await, [false; 0]);
         store.actor.tell(collect_upto(0));
         assert_eq!(store.store_full_reports().await, [true]);
         assert_eq!(store.metrics.store_full.get(), 1);

@@ -211,7 +211,7 @@ fn a_write_that_arrives_while_a_batch_is_pending_waits_for_the_next_batch() {
         store.persist(1, true).await;
         let mut response = store.begin_write(put("k", 2));
         pass(1).await;
-        assert!(recovered_times(&disk.complete(SUCCESS).await).is_empty());
+        assert_eq!(recovered_times(&disk.complete(SUCCESS).await), [0_u64; 0]);
         assert!(answered(&mut response).is_none());
         store.persist(2, true).await;
         assert_eq!(recovered_times(&disk.complete(SUCCESS).await), [2]);

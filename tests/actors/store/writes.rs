@@ -157,7 +157,7 @@ fn reaching_the_size_limit_is_reported_once() {
         });
         store.write(put("a", 1)).await;
         store.apply([put("a", 2)]);
-        assert!(store.store_full_reports().await.is_empty());
+        assert_eq!(store.store_full_reports().await, [false; 0]);
         store.write(put("b", 3)).await;
         assert_eq!(store.store_full_reports().await, [true]);
         store.write(put("c", 4)).await;

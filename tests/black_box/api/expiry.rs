@@ -53,7 +53,7 @@ fn once_a_client_has_seen_a_key_expire_no_replica_returns_it() {
     eventually(TIMEOUT, "the expired version is collected", || {
         let digest = cluster[2].digest();
         let left = (digest["keys"].clone(), digest["tombstones"].clone());
-        (left == (json!(0), json!(0))).then_some(()).ok_or(left)
+        (left == (json!(0), json!(0))).ok_or(left)
     });
 }
 

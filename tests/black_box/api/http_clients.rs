@@ -131,7 +131,7 @@ fn head_returns_the_headers_of_get_without_a_body() {
             assert_eq!(head.status, full.status, "{target}");
             let names = ["content-type", "content-length", "causal-metadata"];
             let is_same = names.iter().all(|it| head.header(it) == full.header(it));
-            is_same.then_some(()).ok_or((head, full))
+            is_same.ok_or((head, full))
         });
     }
     connection

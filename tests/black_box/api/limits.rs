@@ -254,7 +254,7 @@ fn more_connections_than_allowed_wait_and_are_served_later() {
         let response = served[0].request(&Request::new("GET", "/metrics"));
         let metrics = Metrics::parse(response.unwrap().text());
         let count = metrics.value(r#"causet_connections{kind="waiting"}"#);
-        (count == Some(16.0)).then_some(()).ok_or(count)
+        (count == Some(16.0)).ok_or(count)
     });
     drop(served);
     for connection in waiting {

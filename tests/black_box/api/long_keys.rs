@@ -114,7 +114,7 @@ fn owners_with_a_lower_setting_take_longer_keys_by_push_reshard_and_forwarding()
 
     let reshard = Request::new("PUT", "/shard/reshard").json(&json!({"shard-count": 2}));
     cluster[1].request(&reshard).expect_status(200);
-    assert!(list_all(&cluster[1]) == keys);
+    assert_eq!(list_all(&cluster[1]), keys);
     for key in &encoded[..20] {
         let replaced = cluster[0].put(key, "2", &Metadata::none());
         let metadata = replaced.expect_result(200, "replaced").metadata();

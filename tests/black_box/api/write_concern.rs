@@ -60,7 +60,7 @@ fn a_write_that_reaches_too_few_replicas_in_time_is_applied_and_reports_the_coun
     eventually(TIMEOUT, "a write reaches both replicas", || {
         let written = put_preferring(&cluster[0], "d", "replicas=2, wait=1");
         let reached_both = replica_count(&written).as_deref() == Some("2");
-        reached_both.then_some(()).ok_or(written)
+        reached_both.ok_or(written)
     });
 }
 

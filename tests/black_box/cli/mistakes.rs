@@ -68,6 +68,6 @@ fn the_status_names_a_node_that_lacks_the_tokens_or_the_directory_of_its_peers()
     eventually(TIMEOUT, "the status has each warning", || {
         let warnings = cluster[0].fetch("/status").json()["warnings"].to_string();
         let has_all = expected.iter().all(|it| warnings.contains(it));
-        has_all.then_some(()).ok_or(warnings)
+        has_all.ok_or(warnings)
     });
 }

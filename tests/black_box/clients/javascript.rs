@@ -114,7 +114,7 @@ fn the_guide_s_examples_print_what_their_comments_say() {
     node.env_remove("FORCE_COLOR");
     let output = Process::spawn(node).finish_within(RUN_TIMEOUT);
     let stdout = output.expect_code(0).stdout;
-    assert!(!expected.is_empty());
+    assert_ne!(expected, [""; 0]);
     assert_eq!(stdout.lines().collect::<Vec<_>>(), expected);
 }
 

@@ -61,7 +61,7 @@ impl Mirror {
             let mut lines = output.lines().rev();
             let state = lines.find_map(|line| serde_json::from_str(line).ok());
             let holds = state.as_ref().is_some_and(&condition);
-            holds.then_some(()).ok_or(state)
+            holds.ok_or(state)
         });
     }
 

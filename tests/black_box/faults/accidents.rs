@@ -115,7 +115,7 @@ fn await_forgotten(nodes: &[&Replica], count: u32) {
         let forgotten = sum("causet_members_forgotten_total");
         let tombstones: f64 = nodes.iter().map(|it| it.gauge("causet_tombstones")).sum();
         let done = forgotten > f64::from(count) - 0.5 && tombstones < 0.5;
-        done.then_some(()).ok_or((forgotten, tombstones))
+        done.ok_or((forgotten, tombstones))
     });
 }
 

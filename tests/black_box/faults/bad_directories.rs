@@ -80,7 +80,7 @@ fn a_directory_of_another_cluster_is_refused_and_unchanged() {
         &directory,
         &["staging", "without a name", "CAUSET_CLUSTER_NAME"],
     );
-    assert!(before == read_files(Path::new(&directory)));
+    assert_eq!(before, read_files(Path::new(&directory)));
 }
 
 #[test]

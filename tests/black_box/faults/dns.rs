@@ -55,7 +55,7 @@ impl<'a> Hosts<'a> {
         eventually(TIMEOUT, "all views are full", || {
             let views: Vec<_> = cluster.iter().map(Replica::view).collect();
             let are_full = views.iter().all(|view| *view == self.names());
-            are_full.then_some(()).ok_or(views)
+            are_full.ok_or(views)
         });
     }
 }
@@ -92,7 +92,7 @@ fn await_key_count(replica: &Replica, keys: usize) {
     eventually(TIMEOUT, "the replica counts all keys", || {
         let response = replica.fetch("/kvs?count=true");
         let is_complete = response.status == 200 && response.json()["count"] == keys;
-        is_complete.then_some(()).ok_or(response)
+        is_complete.ok_or(response)
     });
 }
 

@@ -36,7 +36,7 @@ fn await_collected(replica: &Replica, count: u32) {
         let collected = replica.metrics().value("causet_tombstones_collected_total");
         let left = replica.gauge("causet_tombstones");
         let is_done = collected == Some(count.into()) && left < 0.5;
-        is_done.then_some(()).ok_or((collected, left))
+        is_done.ok_or((collected, left))
     });
 }
 

@@ -61,11 +61,7 @@ fn a_restarted_node_passes_only_with_the_writes_that_it_missed() {
     // The command gives up after 2 s, so a pause of the node can fail one attempt.
     eventually(TIMEOUT, "the command gives the reason", || {
         let refused = health().expect_code(1);
-        refused
-            .stderr
-            .contains(CATCHING_UP)
-            .then_some(())
-            .ok_or(refused)
+        refused.stderr.contains(CATCHING_UP).ok_or(refused)
     });
 
     cluster[0].thaw();

@@ -189,7 +189,7 @@ fn await_view(replicas: &[&Replica]) {
     eventually(TIMEOUT, &format!("all views are {expected:?}"), || {
         let views: Vec<_> = replicas.iter().map(|replica| replica.view()).collect();
         let all = views.iter().all(|view| *view == expected);
-        all.then_some(()).ok_or(views)
+        all.ok_or(views)
     });
 }
 

@@ -92,9 +92,7 @@ fn logins_survive_a_cache_of_five_times_the_limit(is_cut: bool) {
     }
     eventually(TIMEOUT, "the cluster is well", || {
         let status = status(sites[0]);
-        (status["well"] == true && status["warnings"] == json!([]))
-            .then_some(())
-            .ok_or(status)
+        (status["well"] == true && status["warnings"] == json!([])).ok_or(status)
     });
 }
 

@@ -48,7 +48,7 @@ fn await_views(replicas: &[&Replica], names: &[String]) {
     eventually(TIMEOUT, &format!("all views are {names:?}"), || {
         let views: Vec<_> = replicas.iter().map(|replica| replica.view()).collect();
         let all = views.iter().all(|view| view == names);
-        all.then_some(()).ok_or(views)
+        all.ok_or(views)
     });
 }
 

@@ -141,7 +141,7 @@ fn at_level_2_the_old_release_neither_opens_a_directory_nor_joins() {
         log.contains("later version") && log.contains("format 3"),
         "{log}"
     );
-    assert!(before == read_files(Path::new(&directory)));
+    assert_eq!(before, read_files(Path::new(&directory)));
 
     cluster[2].restart_with(&[("data-dir", &path_in(&dir, "empty"))]);
     let series = format!(
@@ -156,7 +156,7 @@ fn at_level_2_the_old_release_neither_opens_a_directory_nor_joins() {
     eventually(TIMEOUT, "the old node finds its peers incompatible", || {
         let log = cluster[2].log();
         let complaint = format!("{} is incompatible", cluster[0].name());
-        log.contains(&complaint).then_some(()).ok_or(log)
+        log.contains(&complaint).ok_or(log)
     });
     // It must not serve an empty store beside the cluster.
     cluster[2].get("n", &Metadata::none()).expect_status(503);

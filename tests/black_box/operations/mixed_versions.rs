@@ -63,7 +63,7 @@ impl Scenario<'_> {
                 &format!("{} says well", program.display()),
                 || {
                     let output = cli(program, &self.cluster[node], &["status"]);
-                    (output.code == Some(0)).then_some(()).ok_or(output)
+                    (output.code == Some(0)).ok_or(output)
                 },
             );
         }

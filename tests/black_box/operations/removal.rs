@@ -30,7 +30,7 @@ pub(crate) fn await_removed(replica: &Replica) {
     eventually(TIMEOUT, "the replica learns of its removal", || {
         let response = replica.get("k", &Metadata::none()).check_status(503)?;
         let is_removed = response.json()["error"] == REMOVED;
-        is_removed.then_some(()).ok_or(response)
+        is_removed.ok_or(response)
     });
 }
 

@@ -157,7 +157,7 @@ fn handoff_copies_are_dropped_once_their_new_owners_have_them() {
         let gauges = ["causet_keys", "causet_keys_left_over"];
         let held = gauges.map(|name| cluster.iter().map(|it| it.gauge(name)).sum::<f64>());
         let is_released = (39.5..40.5).contains(&held[0]) && held[1] < 0.5;
-        is_released.then_some(()).ok_or(held)
+        is_released.ok_or(held)
     });
 }
 

@@ -19,7 +19,7 @@ pub(super) fn replace_program(node: &mut Replica, program: &OsStr) {
     http::await_status(node.endpoint(), "/ready?caught-up", 200);
     eventually(2 * TIMEOUT, "the status is well", || {
         let output = node.cli(&["status"]);
-        (output.code == Some(0)).then_some(()).ok_or(output)
+        (output.code == Some(0)).ok_or(output)
     });
 }
 
@@ -39,7 +39,7 @@ fn start_verify(cluster: &Cluster) -> Process {
     eventually(TIMEOUT, "the clients of verify have started", || {
         let output = verify.stdout() + &verify.stderr();
         let has_started = output.contains("the clients are at work");
-        has_started.then_some(()).ok_or(output)
+        has_started.ok_or(output)
     });
     verify
 }

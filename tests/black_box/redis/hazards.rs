@@ -21,7 +21,7 @@ fn warnings(node: &Replica) -> String {
 fn await_warnings(node: &Replica, holds: impl Fn(&str) -> bool) {
     eventually(TIMEOUT, "the warnings are as expected", || {
         let warnings = warnings(node);
-        holds(&warnings).then_some(()).ok_or(warnings)
+        holds(&warnings).ok_or(warnings)
     });
 }
 

@@ -237,7 +237,7 @@ fn mixed_keys_arrive_equal_within_bounded_memory_and_go_back() {
             let status = fs::read_to_string(format!("/proc/{}/status", pass.pid())).unwrap();
             let line = status
                 .lines()
-                .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+                .find_map(|line| line.strip_circumfix("VmHWM:", "kB"));
             peak_kib = line.map_or(peak_kib, |it| it.trim().parse().unwrap());
             pause();
         }

@@ -11,7 +11,7 @@ pub(super) fn await_refused(node: &Replica, commands: &str) {
     let warning = format!("has refused commands in the last hour ({commands})");
     eventually(TIMEOUT, &warning, || {
         let status = node.fetch("/status").json().to_string();
-        status.contains(&warning).then_some(()).ok_or(status)
+        status.contains(&warning).ok_or(status)
     });
 }
 

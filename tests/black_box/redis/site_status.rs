@@ -30,7 +30,7 @@ fn await_warning(node: &Replica, start: &str) {
     eventually(TIMEOUT, start, || {
         let text = node.cli(&["status"]).stdout;
         let is_shown = text.contains(&format!("\nwarning: {start}"));
-        is_shown.then_some(()).ok_or(text)
+        is_shown.ok_or(text)
     });
 }
 
@@ -157,9 +157,7 @@ fn a_reshard_gives_each_site_the_shard_of_whose_lack_the_status_warns() {
     cluster[0].cli(&["reshard", "2"]).expect_code(0);
     eventually(TIMEOUT, "each site has both shards", || {
         let shards: Vec<_> = cluster.iter().map(shard_of_node).collect();
-        (shards[0] != shards[2] && shards[1] != shards[3])
-            .then_some(())
-            .ok_or(shards)
+        (shards[0] != shards[2] && shards[1] != shards[3]).ok_or(shards)
     });
     assert!(!cluster[0].cli(&["status"]).stdout.contains("has no owner"));
 }
@@ -171,7 +169,6 @@ fn the_status_at_a_peer_warns_before_a_port_refuses_clients() {
     eventually(TIMEOUT, "the status warns", || {
         let text = cluster[0].fetch("/status").text().to_owned();
         text.contains("and refuses Redis clients beyond")
-            .then_some(())
             .ok_or(text)
     });
 }

@@ -99,9 +99,7 @@ impl Story {
         let client = &mut self.clients[site];
         eventually(TIMEOUT, &format!("site {site} lacks {keys}"), || {
             let is_absent = client.call(&format!("EXISTS {keys}")).number() == Some(0);
-            is_absent
-                .then_some(())
-                .ok_or_else(|| client.call(&format!("MGET {keys}")))
+            is_absent.ok_or_else(|| client.call(&format!("MGET {keys}")))
         });
         self
     }
@@ -115,7 +113,7 @@ impl Story {
                 &format!("the store has {range:?} bytes"),
                 || {
                     let bytes = stored(node, "bytes");
-                    range.contains(&bytes).then_some(()).ok_or(bytes)
+                    range.contains(&bytes).ok_or(bytes)
                 },
             );
         }

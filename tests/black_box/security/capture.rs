@@ -24,7 +24,7 @@ struct Capture {
 
 impl Capture {
     fn take(step: &'static str, proxy: &Proxy, texts: &[&str]) -> Self {
-        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+        let text = String::from_utf8_lossy_owned;
         Self {
             step,
             texts: texts.iter().map(|&it| it.to_owned()).collect(),

@@ -185,7 +185,7 @@ fn check_lists(reader: &Endpoint, writer: &Endpoint) {
     for (after, expected) in [("", &keys[..]), ("a", &keys), ("app/8", &keys[9..])] {
         assert_eq!(list_in_pages(reader, after), expected, "after {after}");
     }
-    assert!(list_in_pages(reader, "app0").is_empty());
+    assert_eq!(list_in_pages(reader, "app0"), [""; 0]);
 }
 
 /// Follows the cursor from `after` to the end. Checks that no page shows another key or value.

@@ -11,7 +11,7 @@ fn every_call_has_fixtures_under_the_name_of_its_route() {
     // Protocol 11 adds the dismissal, and has its fixtures.
     for call in Call::ALL.into_iter().filter(|it| *it != Call::Dismiss) {
         let requests = FIXTURES.messages(&format!("{}-request", call.name()));
-        assert!(!requests.is_empty());
+        assert_ne!(requests, Vec::<Vec<u8>>::new());
     }
 }
 

@@ -33,13 +33,13 @@ fn check_batch(bytes: &[u8]) {
     let Some(batch) = round_trip::<WriteBatch>(bytes) else {
         return;
     };
-    batch.writes.iter().cloned().for_each(check_write);
+    batch.writes.iter().for_each(check_write);
     let _ = batch.validate();
 }
 
 /// Builds the metadata that a client would get by reading `write`. Checks that printing and parsing
 /// this metadata does not change it.
-fn check_write(write: Write) {
+fn check_write(write: &Write) {
     let mut metadata = Metadata::default();
     metadata.observe(&write.version);
     // Peers are trusted to use a known generation, and a timestamp above the write's dependencies.
@@ -74,7 +74,7 @@ fuzz_target!(|input: &[u8]| {
         3 => drop(round_trip::<PushResponse>(bytes)),
         4 => drop(round_trip::<RepairRequest>(bytes)),
         5 => drop(round_trip::<RepairResponse>(bytes)),
-        6 => drop(round_trip::<Write>(bytes).map(check_write)),
+        6 => round_trip::<Write>(bytes).iter().for_each(check_write),
         7 => drop(round_trip::<ForwardRequest>(bytes)),
         8 => drop(round_trip::<ForwardResponse>(bytes)),
         _ => check_envelope(bytes),

@@ -25,6 +25,9 @@ use tokio::time::Instant;
 const WALL_MS: u64 = 1_800_000_000_000;
 
 /// Returns the address of node `n`, counting from 0.
+///
+/// # Panics
+/// If `n` is 255.
 pub fn address(n: u8) -> Address {
     format!("10.0.0.{}:8090", n + 1)
         .parse()

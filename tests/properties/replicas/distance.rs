@@ -84,7 +84,13 @@ fn the_nearest_peer_is_asked_first_and_all_peers_take_turns_after_failures() {
     let mut node = hearing(&[250, 80, 150]);
     for expected in [3, 4, 2, 3] {
         let sent = requests(&mut node);
-        assert!(!sent.is_empty());
+        assert_ne!(
+            sent,
+            [] as [(
+                causet::core::id::writer::Member,
+                causet::core::wire::RepairRequest
+            ); 0]
+        );
         for (peer, request) in sent {
             assert_eq!(peer, member(expected));
             node.fail_repair(request.number, 20);

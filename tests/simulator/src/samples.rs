@@ -18,7 +18,7 @@ pub(super) fn metric_family(name: &str) -> &str {
 /// example, `causet_repairs_total{peer="…",result="ok"}` becomes `repairs result="ok"`.
 pub(super) fn counter_name(name: &str) -> Option<String> {
     let family = metric_family(name);
-    let plain = family.strip_prefix("causet_")?.strip_suffix("_total")?;
+    let plain = family.strip_circumfix("causet_", "_total")?;
     let labels = name.split(['{', ',', '}']).skip(1);
     let labels = labels.filter(|label| !label.is_empty() && !label.starts_with("peer="));
     let labels: Vec<&str> = labels.collect();

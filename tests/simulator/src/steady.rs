@@ -137,7 +137,7 @@ impl Run {
             }
         }
         if self.plan.idle_week {
-            tokio::time::sleep(Duration::from_secs(8 * 24 * 3_600)).await;
+            tokio::time::sleep(Duration::from_hours(192)).await;
             self.measure(last, on_measurement).await;
         }
         for worker in workers {

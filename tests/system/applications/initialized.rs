@@ -135,7 +135,7 @@ impl Setup {
     fn await_status(&self, holds: impl Fn(&str) -> bool) {
         eventually(PATIENCE, "the status is as expected", || {
             let status = self.follow("causet status", &[]);
-            holds(&status.stdout).then_some(()).ok_or(status)
+            holds(&status.stdout).ok_or(status)
         });
     }
 
@@ -149,7 +149,7 @@ impl Setup {
             eventually(PATIENCE, "the node has caught up", || {
                 let health = causet(&["health", "--caught-up", "--port", "8090"]);
                 let output = run(self.wan.launch(machine, health));
-                (output.code == Some(0)).then_some(()).ok_or(output)
+                (output.code == Some(0)).ok_or(output)
             });
         }
     }
@@ -172,7 +172,7 @@ impl Setup {
                 done.is_sorted_by(|a, b| a < b),
                 "a job has run twice: {text}"
             );
-            (done == self.jobs).then_some(()).ok_or(done)
+            (done == self.jobs).ok_or(done)
         });
     }
 }
@@ -194,9 +194,7 @@ fn await_user(region: Region, session: &str, user: &str) {
         let request =
             Request::new("GET", "/user").header("Cookie", &format!("sessionid={session}"));
         let response = application(region).request(&request);
-        (response.status == 200 && response.text() == user)
-            .then_some(())
-            .ok_or(response)
+        (response.status == 200 && response.text() == user).ok_or(response)
     });
 }
 
@@ -253,7 +251,7 @@ fn django_and_celery_work_through_a_cut_a_lost_region_a_take_over_and_the_return
     drop(east_nodes);
     eventually(PATIENCE, "west takes over", || {
         let output = setup.follow("causet take-over", &["--yes"]);
-        (output.code == Some(0)).then_some(()).ok_or(output)
+        (output.code == Some(0)).ok_or(output)
     });
     await_user(WEST, &bob, "bob");
     let draining_worker = setup.start_python("worker", WEST, EAST);

@@ -143,7 +143,7 @@ fn save(browser: &Browser, value: &str) {
 fn await_stored(replica: &Replica, key: &str, expected: Option<&str>) {
     eventually(TIMEOUT, &format!("{key} is {expected:?}"), || {
         let value = replica.get(&encode(key), &Metadata::none()).member("value");
-        (value.as_deref() == expected).then_some(()).ok_or(value)
+        (value.as_deref() == expected).ok_or(value)
     });
 }
 
@@ -280,7 +280,7 @@ fn write_elsewhere(replica: &Replica, value: &str) {
         let seen = replica.get("race", &Metadata::none()).metadata();
         let body = format!(r#"{{"value":{value},"if-unchanged":{}}}"#, seen.text());
         let response = replica.request(&Request::new("PUT", "/kvs/race").body(body));
-        (response.status == 200).then_some(()).ok_or(response)
+        (response.status == 200).ok_or(response)
     });
 }
 

@@ -88,7 +88,7 @@ fn a_minority_says_so_and_its_edits_erase_nothing_on_the_other_side() {
     eventually(TIMEOUT, "both sides' changes are merged", || {
         let keys = ["likes", "views", "profile", "tags", "text"];
         let values = json!(keys.map(|key| read(there, key)["value"].clone()));
-        (values == expected).then_some(()).ok_or(values)
+        (values == expected).ok_or(values)
     });
     assert!(read(there, "likes")["ttl"].is_number());
     browser.expect_no_errors(&[]);

@@ -369,7 +369,7 @@ impl ContainerCluster {
             await_check("every link is steady", || {
                 let steady = steady_links(self.fetch(replica, "/metrics").text());
                 let error = || format!("replica {replica} has {steady} steady links");
-                (steady == self.size - 1).then_some(()).ok_or_else(error)
+                (steady == self.size - 1).ok_or_else(error)
             });
         }
     }

@@ -56,7 +56,7 @@ pub(crate) fn logs(container: &str) -> String {
 pub(crate) fn check(container: &str, format: &str, expected: &str) -> Result<(), String> {
     let found = try_run(&["inspect", "--format", format, container])?;
     let error = || format!("{format} is {found}\n{}", logs(container));
-    (found == expected).then_some(()).ok_or_else(error)
+    (found == expected).ok_or_else(error)
 }
 
 /// Returns the host address at which the container's port 8090 is published.

@@ -188,9 +188,7 @@ impl Scenario {
         for node in [A, B] {
             await_check("the store has freed the fields", || {
                 let digest = self.cluster.fetch(node, "/internal/v1/digest").json();
-                (digest["bytes"] == 0)
-                    .then_some(())
-                    .ok_or(digest.to_string())
+                (digest["bytes"] == 0).ok_or(digest.to_string())
             });
         }
     }

@@ -49,7 +49,7 @@ fn a_running_replica_that_is_deleted_from_the_view_stays_out_until_it_is_added_a
         let is_removed = response.status == 503
             && response.json()["error"] == "Replica was removed from the view";
         let error = || format!("the removed replica returns {response:?}");
-        is_removed.then_some(()).ok_or_else(error)
+        is_removed.ok_or_else(error)
     });
     let missed = cluster.put(B, "x", "missed", &Metadata::none()).metadata();
     let again = cluster.change_view(B, "DELETE", C);

@@ -80,9 +80,7 @@ impl Loader {
         await_check("the batch is written", || {
             let response = http::request(&self.0, &request).expect("the node is alive");
             let is_complete = response.text().contains(r#""complete":true"#);
-            is_complete
-                .then_some(())
-                .ok_or_else(|| format!("{response:?}"))
+            is_complete.ok_or_else(|| format!("{response:?}"))
         });
     }
 }
@@ -276,7 +274,7 @@ fn two_full_stores_of_large_values_meet_and_restart_and_merge_once_keys_are_dele
     for replica in [A, B] {
         await_check("the node takes no more values", || {
             let pressure = at(replica).gauge("causet_memory_pressure");
-            (pressure == 5).then_some(()).ok_or(pressure.to_string())
+            (pressure == 5).ok_or(pressure.to_string())
         });
         cluster.kill(replica);
         cluster.restart(replica);

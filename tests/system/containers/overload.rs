@@ -160,8 +160,6 @@ fn delete(node: &Endpoint, keys: &[Value]) {
         let response = send(node, &request, &[200, 507]).expect_status(200);
         assert!(!response.text().contains(r#""status":507"#), "{response:?}");
         let is_complete = response.json()["complete"] == true;
-        is_complete
-            .then_some(())
-            .ok_or_else(|| format!("{response:?}"))
+        is_complete.ok_or_else(|| format!("{response:?}"))
     });
 }

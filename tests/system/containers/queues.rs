@@ -92,7 +92,7 @@ fn no_job_returns_and_no_delete_is_undone_after_a_busy_outage() {
     let mut queue = client(&cluster, A, 2);
     await_check("the cluster serves queues", || {
         let reply = queue.call("LPOP jobs").to_string();
-        (reply == "nil").then_some(()).ok_or(reply)
+        (reply == "nil").ok_or(reply)
     });
     shared.run_all(for_each_delete(0));
     push(&mut queue, 0..BACKLOG);
@@ -123,9 +123,7 @@ fn no_job_returns_and_no_delete_is_undone_after_a_busy_outage() {
         await_check("east drops the tombstones of its jobs", || {
             let metrics = Metrics::parse(cluster.fetch(node, "/metrics").text());
             let kept = metrics.value("causet_tombstones").unwrap();
-            (kept <= 2_000.0)
-                .then_some(())
-                .ok_or(format!("{kept} are kept"))
+            (kept <= 2_000.0).ok_or(format!("{kept} are kept"))
         });
     }
 

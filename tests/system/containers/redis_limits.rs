@@ -196,7 +196,7 @@ fn a_small_container_survives_commands_at_the_limits() {
         let metrics = Metrics::parse(cluster.fetch(A, "/metrics").text());
         let held =
             metrics.sum(&["causet_request_body_bytes"]) + metrics.sum(&["causet_response_bytes"]);
-        (held < 1.0).then_some(()).ok_or(held.to_string())
+        (held < 1.0).ok_or(held.to_string())
     });
     user.expect("INCR after", "1");
 }

@@ -182,9 +182,7 @@ fn a_small_container_serves_its_users_beside_bad_scripts_and_slow_subscribers() 
             r#"causet_redis_site_bytes{use="deliveries"}"#,
         ]
         .map(|it| metrics.value(it));
-        (held == [Some(0.0); 3])
-            .then_some(())
-            .ok_or(format!("{held:?}"))
+        (held == [Some(0.0); 3]).ok_or(format!("{held:?}"))
     });
     user.expect(&format!("EVALSHA {hash} 1 n"), "2");
 }

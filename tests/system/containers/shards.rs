@@ -39,9 +39,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
         let ids = cluster.fetch(newcomer, "/shard/ids");
         let found = ids.json() == json!({ "shard-ids": ["s0", "s1"] });
         let in_none = shard.json() == json!({ "node-shard-id": null });
-        (found && in_none)
-            .then_some(())
-            .ok_or_else(|| format!("{shard:?}, {ids:?}"))
+        (found && in_none).ok_or_else(|| format!("{shard:?}, {ids:?}"))
     });
     await_check("the newcomer is ready", || {
         let ready = cluster.fetch(newcomer, "/ready").check_status(200);
@@ -112,9 +110,7 @@ fn a_replica_that_is_partitioned_during_a_reshard_hands_over_its_writes_when_it_
 fn await_settled(cluster: &ContainerCluster) {
     await_check("the shard map is settled", || {
         let status = cluster.fetch(A, "/shard/status");
-        (status.json()["settled"] == true)
-            .then_some(())
-            .ok_or_else(|| format!("{status:?}"))
+        (status.json()["settled"] == true).ok_or_else(|| format!("{status:?}"))
     });
 }
 

@@ -124,7 +124,7 @@ fn commands_help_and_the_flags_of_a_cluster_are_not_taken_for_those_of_a_replica
         };
         await_check(text, || {
             let log = docker::run(&["logs", &container.0]);
-            log.contains(text).then_some(()).ok_or(log)
+            log.contains(text).ok_or(log)
         });
     }
 }
@@ -216,7 +216,7 @@ fn replicas_with_the_same_address_keep_their_data_when_they_meet() {
     await_check("the second replica explains its refusal", || {
         let log = docker::logs(&second.0);
         let why = format!("127.0.0.1:8090 sent it to {ip}:8090, but it reached 127.0.0.1:8090");
-        log.contains(&why).then_some(()).ok_or(log)
+        log.contains(&why).ok_or(log)
     });
     for (container, address) in [first, second].iter().zip(addresses) {
         send(address, &Request::new("GET", "/kvs/k")).expect_status(200);

@@ -79,7 +79,7 @@ fn check_metric(
     let value = metrics.value(series).unwrap_or(0.0);
     let matches = (value - f64::from(expected)).abs() < 0.5;
     let error = || format!("{series} is {value} at replica {replica}, not {expected}");
-    matches.then_some(()).ok_or_else(error)
+    matches.ok_or_else(error)
 }
 
 /// Sends a PUT or DELETE of every key, spread over concurrent connections to `replicas`.

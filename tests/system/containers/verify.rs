@@ -81,7 +81,7 @@ fn verify_under_faults(size: usize, test: &str, rounds: &[&[(Fault, usize)]]) {
     await_check("the clients start", || {
         let log = docker::logs(&run);
         let started = log.contains("the clients are at work; ");
-        started.then_some(()).ok_or(log)
+        started.ok_or(log)
     });
 
     for (number, faults) in rounds.iter().enumerate() {

@@ -200,9 +200,7 @@ impl Waiters {
             self.poll();
             let blocked: usize = nodes.iter_mut().map(|it| blocked_at(it)).sum();
             let error = || format!("{blocked} of {} are blocked", self.waiting.len());
-            (blocked == self.waiting.len())
-                .then_some(())
-                .ok_or_else(error)
+            (blocked == self.waiting.len()).ok_or_else(error)
         });
     }
 
@@ -215,7 +213,7 @@ impl Waiters {
         await_check("each waiter gets its job", || {
             self.poll();
             let error = || format!("{} still wait", self.waiting.len());
-            self.waiting.is_empty().then_some(()).ok_or_else(error)
+            self.waiting.is_empty().ok_or_else(error)
         });
     }
 }

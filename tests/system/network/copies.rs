@@ -33,7 +33,7 @@ fn fill(cluster: &Cluster) -> Contents {
         let put = requests::put(key, &value.to_string(), &Metadata::none());
         eventually(TIMEOUT, "the key is written", || {
             let response = cluster[0].request(&put);
-            (response.status < 300).then_some(()).ok_or(response)
+            (response.status < 300).ok_or(response)
         });
     }
     cluster.await_convergence(LONG_TIMEOUT);

@@ -73,7 +73,7 @@ fn assert_carries_large_value(path: Path, bytes: usize) {
         sleep(Duration::from_millis(100));
         assert_links_steady(&cluster);
         let keys = total(&cluster[1], &["causet_keys"]);
-        (keys == 2).then_some(()).ok_or(keys)
+        (keys == 2).ok_or(keys)
     });
     await_value(&cluster[1], "large", &large);
     await_value(&cluster[1], "small", "1");

@@ -170,7 +170,7 @@ impl Browser {
     pub(crate) fn await_page(&self, what: &str, holds: impl Fn() -> bool) {
         eventually(2 * TIMEOUT, what, || {
             let page = || self.evaluate("document.body.innerText");
-            holds().then_some(()).ok_or_else(page)
+            holds().ok_or_else(page)
         });
     }
 

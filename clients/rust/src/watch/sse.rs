@@ -50,7 +50,7 @@ impl Parser {
         let line = mem::take(&mut self.line);
         let mut line = line.as_slice();
         if !mem::replace(&mut self.is_past_first_line, true) {
-            line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+            line = line.trim_prefix(BYTE_ORDER_MARK);
         }
         if line.is_empty() {
             let mut message = mem::take(&mut self.message);
@@ -60,7 +60,7 @@ impl Parser {
         let mut parts = line.splitn(2, |byte| *byte == b':');
         let field = parts.next()?;
         let value = parts.next().unwrap_or_default();
-        let value = value.strip_prefix(b" ").unwrap_or(value);
+        let value = value.trim_prefix(b" ");
         let text = || String::from_utf8_lossy(value).into_owned();
         match field {
             b"event" => self.message.name = text(),

@@ -108,5 +108,5 @@ async fn force_after_another_write_is_not_sent() {
     let session = session(&[&node]);
     let error = session.batch().put("a", &1).force(true).await.unwrap_err();
     assert!(matches!(error, Error::Input(_)), "{error:?}");
-    assert!(node.requests().is_empty());
+    assert_eq!(node.requests(), [""; 0]);
 }

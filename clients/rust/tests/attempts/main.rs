@@ -123,7 +123,7 @@ async fn a_rejected_request_fails_at_once_with_the_error_text_of_the_node() {
         one.address
     );
     assert_eq!(error.to_string(), expected);
-    assert!(other.requests().is_empty());
+    assert_eq!(other.requests(), [""; 0]);
     for empty in [
         session.put("", &7).await.map(drop),
         session.get::<u8>("").await.map(drop),

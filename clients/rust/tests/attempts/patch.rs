@@ -100,5 +100,5 @@ async fn fields_that_are_no_object_are_not_sent() {
     for error in [single, batch] {
         assert!(matches!(error, Error::Input(_)), "{error:?}");
     }
-    assert!(node.requests().is_empty());
+    assert_eq!(node.requests(), [""; 0]);
 }

@@ -1,6 +1,8 @@
 //! Reads a key that INCRBYFLOAT has incremented. Its value is the number in its counter or string,
 //! plus each writer's running total of these increments (the writer's share).
 
+use std::fmt::NumBuffer;
+
 use super::Counter;
 use crate::core::crdt::parts::LiveParts;
 use crate::core::crdt::parts::sum::{Sum, total_of};
@@ -23,7 +25,10 @@ impl Number<'_> {
         let live = self.0;
         if value_type == ValueType::Counter {
             return Sum::of(
-                itoa::Buffer::new().format(Counter(live).sum()).as_bytes(),
+                Counter(live)
+                    .sum()
+                    .format_into(&mut NumBuffer::new())
+                    .as_bytes(),
                 shares,
                 false,
             );

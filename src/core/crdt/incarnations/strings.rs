@@ -244,7 +244,7 @@ impl Strings {
     }
 
     pub(crate) fn ended(&self) -> EndedStrings {
-        let mut ended = self.cells.summary().map(|it| it.ended).unwrap_or_default();
+        let mut ended = self.cells.summary().map_or_default(|it| it.ended);
         for cell in self.cells.unsummarized() {
             ended.include(cell);
         }

@@ -32,8 +32,7 @@ impl<'a> Elements<'a> {
             [] => self
                 .0
                 .find(element.text.label_text())
-                .map(|it| it.json)
-                .unwrap_or_default(),
+                .map_or_default(|it| it.json),
             json => json.into(),
         }
     }

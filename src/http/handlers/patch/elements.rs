@@ -60,7 +60,7 @@ fn patch_of(
     mut elements: Vec<(Arc<str>, Option<Value>)>,
 ) -> Result<Patch, String> {
     elements.sort_by(|one, other| one.0.cmp(&other.0));
-    if elements.windows(2).any(|it| it[0].0 == it[1].0) {
+    if elements.array_windows().any(|[one, next]| one.0 == next.0) {
         return Err("an index or an entry repeats".to_owned());
     }
     Ok(Patch::Elements(kind, elements))

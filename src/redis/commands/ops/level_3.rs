@@ -9,6 +9,8 @@
 //! delete, such as a logout. Each PUT gives the box's field a random name, and readers use only the
 //! first field, so a patch that was meant for an earlier box stays invisible.
 
+use std::fmt::NumBuffer;
+
 use rand::RngExt;
 
 use super::assignment::Assignment;
@@ -46,7 +48,7 @@ pub(crate) fn encode_string(
         return Ok(number);
     }
     let number: u32 = random::with(|it| it.random_range(10_000_000..100_000_000));
-    let field = ["$", itoa::Buffer::new().format(number)].concat();
+    let field = ["$", number.format_into(&mut NumBuffer::new())].concat();
     stored::within(JsonForm::of_string(bytes, has_deadline, &field), limit).map(JsonForm::to_value)
 }
 

@@ -10,7 +10,6 @@
 //! itself waiting for the script.
 
 use std::collections::{HashMap, HashSet};
-use std::convert::Infallible;
 use std::hash::BuildHasherDefault;
 use std::sync::Arc;
 use std::time::Duration;
@@ -143,7 +142,7 @@ impl KeyLocks {
         }
     }
 
-    async fn contest(&self) -> Infallible {
+    async fn contest(&self) -> ! {
         loop {
             // The claims are revoked only one interval after they are found to be overdue. If a
             // pause of the process has made the claims overdue, the script thus gets time to

@@ -72,7 +72,7 @@ impl Output {
         self.bytes.reserve(length + 2);
         let is_whole = string.expand_onto(&mut self.bytes);
         self.end_text();
-        is_whole.then_some(()).ok_or(DAMAGED)
+        is_whole.ok_or(DAMAGED)
     }
 
     pub(crate) fn bulk_or_null(&mut self, bytes: Option<impl AsRef<[u8]>>) -> CommandResult {

@@ -115,7 +115,7 @@ fn many_watchers_of_a_remote_shard_share_a_few_connections() {
     // The test's own connections take a moment to close, and those between nodes stay open.
     eventually(TIMEOUT, &format!("at most {allowed} connections"), || {
         let connections = total("causet_connections");
-        (connections <= allowed).then_some(()).ok_or(connections)
+        (connections <= allowed).ok_or(connections)
     });
 
     drop(watchers);

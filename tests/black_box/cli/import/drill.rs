@@ -69,7 +69,7 @@ fn write_round(node: &Replica, round: u32) {
 fn await_well(node: &Replica) {
     eventually(TIMEOUT, "the cluster is well", || {
         let status = node.fetch("/status").json();
-        (status["well"] == true).then_some(()).ok_or(status)
+        (status["well"] == true).ok_or(status)
     });
 }
 

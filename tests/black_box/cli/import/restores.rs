@@ -123,7 +123,7 @@ fn a_set_or_object_beyond_the_limit_on_bodies_is_imported_with_the_same_settings
     assert!(backup.len() > 8 << 20);
     import(&target, &["--dry-run"], &backup).expect_code(0);
     import(&target, &[], &backup).expect_code(0);
-    assert!(contents(&target) == contents(&source));
+    assert_eq!(contents(&target), contents(&source));
 
     let small = [("body-max-bytes", "4096")];
     let [source, target] = [(); 2].map(|()| Replica::builder().settings(&small).start());
@@ -160,9 +160,7 @@ fn an_export_without_some_nodes_says_so_itself_or_fails_on_request() {
     cluster[1].restart();
     eventually(TIMEOUT, "the export has all nodes", || {
         let export = cluster[0].cli(&["export", "--require-all"]);
-        (export.stdout == "{\"key\":\"k\",\"value\":1}\n")
-            .then_some(())
-            .ok_or(export)
+        (export.stdout == "{\"key\":\"k\",\"value\":1}\n").ok_or(export)
     });
 }
 

@@ -22,7 +22,7 @@ fn a_write_with_fewer_copies_than_requested_gets_a_warning() {
             let output = node
                 .cli(&[&["put", "a", "1"], flags].concat())
                 .expect_code(0);
-            (output.stderr == expected).then_some(()).ok_or(output)
+            (output.stderr == expected).ok_or(output)
         });
     };
     await_stderr(&[], "");

@@ -36,7 +36,7 @@ fn the_digest_of_keys_that_expire_soon_does_not_pause_clients() {
     eventually(TIMEOUT * 2, "no pause is near the cost of all keys", || {
         let pause = longest_pause_after_a_write(&replica);
         let error = || format!("a pause of {pause:?}, and {writing:?} to write all keys");
-        (pause < writing / 30).then_some(()).ok_or_else(error)
+        (pause < writing / 30).ok_or_else(error)
     });
 }
 
@@ -52,6 +52,6 @@ fn the_removal_of_expired_members_does_not_wait_for_heartbeats() {
     eventually(TIMEOUT * 2, "the store is empty", || {
         sleep(Duration::from_millis(200));
         let bytes = stored(&replica, "bytes");
-        (bytes < MIB / 8).then_some(()).ok_or(bytes)
+        (bytes < MIB / 8).ok_or(bytes)
     });
 }

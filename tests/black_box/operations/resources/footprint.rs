@@ -32,9 +32,7 @@ fn a_session_takes_about_as_much_memory_as_in_redis_and_is_counted_so() {
             let counted = stored(replica, "bytes") / stored(replica, "keys");
             let is_true = counted.abs_diff(resident) <= counted / 3;
             let error = || format!("it takes {resident} bytes, and counts as {counted}");
-            (resident <= SESSION_BYTES_MAX && is_true)
-                .then_some(())
-                .ok_or_else(error)
+            (resident <= SESSION_BYTES_MAX && is_true).ok_or_else(error)
         },
     );
 }

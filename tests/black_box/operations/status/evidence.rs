@@ -30,11 +30,7 @@ fn full_stores_are_not_well_until_they_have_room() {
     let expected = format!("not well: the store of {names} is full (12 KiB of 10 KiB)");
     eventually(TIMEOUT, &expected, || {
         let output = cluster[0].cli(&["status"]).expect_code(1);
-        output
-            .stdout
-            .starts_with(&expected)
-            .then_some(())
-            .ok_or(output)
+        output.stdout.starts_with(&expected).ok_or(output)
     });
 
     cluster[0].delete("large", &written).expect_status(200);

@@ -1,4 +1,4 @@
-//! The certificates that OpenSSL's commands make, and that `redis-cli --tls --cacert` accepts.
+//! The certificates that OpenSSL's commands make.
 
 use super::{Move, assert_has};
 use crate::support::files::{TempDir, path_in, temp_dir};
@@ -6,6 +6,7 @@ use crate::support::process::run;
 use crate::support::{ports, tools};
 
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+const HOST: &str = "-addext subjectAltName=DNS:localhost";
 
 /// Returns a directory in which `openssl` has run with each of these lines.
 fn openssl(lines: &[&str]) -> Option<TempDir> {
@@ -50,8 +51,8 @@ fn import(it: &Move, dir: &TempDir, address: &str, flags: &str, code: i32) -> St
 #[test]
 fn a_self_signed_certificate_is_read_and_each_skipped_check_takes_a_flag() {
     let Some(dir) = openssl(&[
-        &format!("req -x509 {NEW_KEY} -subj /CN=localhost -keyout own.key -out own.crt"),
-        &format!("req -x509 {NEW_KEY} -subj /CN=localhost -keyout other.key -out other.crt"),
+        &format!("req -x509 {NEW_KEY} -subj /CN=own {HOST} -keyout own.key -out own.crt"),
+        &format!("req -x509 {NEW_KEY} -subj /CN=own {HOST} -keyout other.key -out other.crt"),
         "x509 -in own.crt -addtrust serverAuth -out trusted.crt",
     ]) else {
         return;
@@ -64,7 +65,12 @@ fn a_self_signed_certificate_is_read_and_each_skipped_check_takes_a_flag() {
     for (host, flags, code, message) in [
         ("localhost", "", 1, "for a self-signed certificate"),
         ("localhost", "--source-ca-file own.crt", 0, "1 key copied"),
-        ("localhost", "--source-ca-file trusted.crt", 0, "unchanged"),
+        (
+            "localhost",
+            "--source-ca-file trusted.crt",
+            2,
+            "openssl x509",
+        ),
         ("localhost", "--source-ca-file own.key", 2, "no valid"),
         (
             "127.0.0.1",
@@ -103,11 +109,20 @@ fn a_certificate_without_extensions_serves_for_the_server_and_the_client() {
         it.old
             .expect(&format!("CONFIG SET tls-protocols {protocol}"), "OK");
         for (flags, code, message) in [
-            ("ca.crt", 1, "--source-skip-name-check"),
-            ("other.crt --source-skip-name-check", 1, "the right file"),
-            ("ca.crt --source-skip-name-check", 0, "copied"),
+            ("--source-ca-file own.crt", 1, "--source-skip-name-check"),
+            (
+                "--source-ca-file other.crt --source-skip-name-check",
+                1,
+                "the right file",
+            ),
+            (
+                "--source-ca-file own.crt --source-skip-name-check",
+                0,
+                "copied",
+            ),
+            ("--source-insecure", 0, "copied"),
         ] {
-            let flags = format!("{own} --source-ca-file {flags}");
+            let flags = format!("{own} {flags}");
             assert_has(&import(&it, &dir, &address, &flags, code), &[message]);
         }
     }

@@ -163,7 +163,7 @@ fn a_pass_after_the_switch_undoes_no_write_of_a_client() {
             &it.import(LAST_PASS, 1),
             &["0 keys copied", "\"key:7\"", "--overwrite"],
         );
-        assert!(contents(&it) == before);
+        assert_eq!(contents(&it), before);
     }
     it.import(&["--delete", "--yes", "--overwrite"], 0);
     it.new.expect("DEL both login", "2");

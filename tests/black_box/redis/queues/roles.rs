@@ -23,7 +23,7 @@ fn expect_close(node: &Replica, commands: &str, owed: &[&str]) {
 fn await_warning(node: &Replica, warning: &str) {
     eventually(TIMEOUT, warning, || {
         let output = node.cli(&["status"]);
-        output.stdout.contains(warning).then_some(()).ok_or(output)
+        output.stdout.contains(warning).ok_or(output)
     });
 }
 

@@ -121,7 +121,7 @@ impl Worker {
     /// shared key and reads a random private key.
     pub(super) async fn work(mut self) {
         tokio::time::sleep(self.start_delay).await;
-        for round in 0_u64.. {
+        for round in 0..u64::MAX {
             let index = u32::try_from(round % u64::from(self.keys)).unwrap_or(0);
             let value = format!("\"{:0>98}\"", format!("{}.{round}", self.number));
             self.wait_interval().await;

@@ -134,7 +134,7 @@ fn every_metric_and_label_of_the_rules_and_the_dashboard_exists() {
         let all: Vec<_> = exported.iter().map(|it| Series::parse(it)).collect();
         let unknown = queries.iter().map(|it| (&it.name, unknown_names(it, &all)));
         let unknown: Vec<_> = unknown.filter(|(_, names)| !names.is_empty()).collect();
-        unknown.is_empty().then_some(()).ok_or(unknown)
+        unknown.is_empty().ok_or(unknown)
     });
 }
 

@@ -83,7 +83,7 @@ pub(super) fn await_value(replica: &Replica, key: &str, value: &str) {
     eventually(FAR_TIMEOUT, &format!("{key} arrives"), || {
         let response = replica.get(key, &Metadata::none());
         let found = response.member("value").is_some_and(|it| it == value);
-        found.then_some(()).ok_or(response)
+        found.ok_or(response)
     });
 }
 

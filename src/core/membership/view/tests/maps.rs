@@ -140,7 +140,7 @@ fn a_node_without_shard_settings_adopts_the_map_of_a_peer() {
         node.snapshot().shard_peers.is_empty(),
         "node 1 owns no shard"
     );
-    assert!(activations(&learn_active(&mut node, &map)).is_empty());
+    assert_eq!(activations(&learn_active(&mut node, &map)), []);
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn of_two_initial_maps_the_larger_id_wins_and_the_conflict_is_logged() {
     let mut node = node(2);
     learn_active(&mut node, &smaller);
     assert_eq!(activations(&learn_active(&mut node, &larger)), [true]);
-    assert!(activations(&learn_active(&mut node, &smaller)).is_empty());
+    assert_eq!(activations(&learn_active(&mut node, &smaller)), []);
     assert_eq!(node.cluster().active_map(), &larger);
 }
 

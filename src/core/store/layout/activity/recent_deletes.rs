@@ -141,9 +141,7 @@ impl RecentDeletes {
     }
 
     fn drop_while(&mut self, condition: impl Fn(&RecentDelete, usize) -> bool) {
-        while (self.entries.front()).is_some_and(|oldest| condition(oldest, self.bytes))
-            && let Some(oldest) = self.entries.pop_front()
-        {
+        while let Some(oldest) = self.entries.pop_front_if(|it| condition(it, self.bytes)) {
             self.bytes -= oldest.bytes();
             self.mark_incomplete_upto(oldest.absent_from);
         }

@@ -195,9 +195,7 @@ fn confirm(options: &CopyOptions, count: u64, doubts: &[String]) -> Result<(), S
         0 => "Copy from this source?".to_owned(),
         _ => format!("Delete {}?", stale_keys(count)),
     };
-    confirm::ask(&question)
-        .then_some(())
-        .ok_or("stopped without a confirmation".to_owned())
+    confirm::ask(&question).ok_or("stopped without a confirmation".to_owned())
 }
 
 fn stale_keys(count: u64) -> String {

@@ -104,8 +104,8 @@ fn describe_certificate(address: &SourceAddress, error: &RedisError) -> Option<S
     let words = cause.to_ascii_lowercase().replace(' ', "");
     let mentions = |parts: &[&str]| parts.iter().any(|it| words.contains(it));
     let advice = if mentions(&["notvalidforname"]) {
-        "is for another host; use a name that it has, or give --source-skip-name-check beside \
-         --source-ca-file, which checks as redis-cli does"
+        "does not list this host in its subjectAltName; use a name that it lists, or give \
+         --source-skip-name-check beside --source-ca-file"
     } else if mentions(&["expired", "notvalidyet"]) {
         "is not valid at this time; check this machine's clock, or skip all checks with \
          --source-insecure"
@@ -115,6 +115,9 @@ fn describe_certificate(address: &SourceAddress, error: &RedisError) -> Option<S
     } else if mentions(&["unknownissuer", "badsignature"]) {
         "is neither in --source-ca-file nor issued by a certificate there; name the right file, \
          or skip all checks with --source-insecure"
+    } else if mentions(&["unsupportedcertversion", "causedasendentity"]) {
+        "has X.509 version 1 or is marked as a CA, so it must itself be in --source-ca-file; name \
+         the right file, or skip all checks with --source-insecure"
     } else {
         "is unfit for a server; replace it, or skip all checks with --source-insecure"
     };

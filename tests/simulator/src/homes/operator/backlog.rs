@@ -2,7 +2,6 @@
 //!
 //! The backlog is a fault like a cut. The stop excuses nothing, and must end within its 30 s.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
@@ -93,7 +92,7 @@ impl Operator<'_> {
     }
 
     /// Breaks the links only while `node` still serves. Later, its site may lack an owner.
-    async fn break_links_once(&self, node: usize) -> Infallible {
+    async fn break_links_once(&self, node: usize) -> ! {
         let deployment = self.deployment;
         sleep_ms(BREAK_AFTER_MS).await;
         if !deployment.is_handing_over(node) {
