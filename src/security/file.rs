@@ -30,7 +30,7 @@ pub struct TextFile {
 
 /// The reason why a credentials file cannot be used. Nothing in the file was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{file}{}: {cause}", line.map(|it| format!(", line {it}")).unwrap_or_default())]
+#[error("{file}{}: {cause}", line.map_or_default(|it| format!(", line {it}")))]
 pub struct FileError {
     file: FileSource,
     line: Option<usize>,
@@ -54,7 +54,7 @@ impl FileSource {
         &self.path
     }
 
-    /// Reads the file as UTF-8 or UTF-16, with or without a byte order mark.
+    /// Reads the file as UTF-8, or as UTF-16 if it has that byte order mark.
     ///
     /// # Errors
     /// [`FileError`] if the file is unreadable, too large, or not text.
@@ -87,8 +87,10 @@ impl FileSource {
             return Err(self.error(cause));
         }
         // Replace the decoder's error message, which would quote a byte of a possibly secret file.
-        let text = encoding::decode(&bytes);
-        let text = text.map_err(|_| self.error(why_not_text(&bytes)))?;
+        let text = encoding::decode(&bytes)
+            .ok()
+            .filter(|it| !it.contains('\0'));
+        let text = text.ok_or_else(|| self.error(why_not_text(&bytes)))?;
         Ok(self.with_text(text))
     }
 
@@ -121,7 +123,7 @@ fn why_not_text(bytes: &[u8]) -> &'static str {
             "the file is not text but DER; convert it to PEM with \
              `openssl x509 -inform der -in FILE` or `openssl pkey -inform der -in FILE`"
         }
-        _ => "the file is not text in UTF-8 or UTF-16",
+        _ => "the file is not text in UTF-8, or in UTF-16 with a byte order mark; save it as UTF-8",
     }
 }
 

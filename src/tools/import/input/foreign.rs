@@ -99,7 +99,7 @@ fn format_of(record: &str) -> Option<(&'static str, &'static str)> {
         name.is_some_and(|name| !name.contains([' ', ',', ';', '\t']))
     };
     let format = if record.contains(|it: char| it.is_control() && !it.is_ascii_whitespace()) {
-        "binary data"
+        "binary data, or UTF-16 without a byte order mark"
     } else if record.starts_with('{') {
         let is_consul = record.contains(r#""LockIndex""#);
         return is_consul.then_some(("a response of Consul's HTTP API", "run: consul kv export"));

@@ -43,15 +43,15 @@ fn lines_arrays_and_pretty_printed_objects_are_read() {
 
 #[test]
 fn utf16_and_gzip_are_read() {
-    fn little_endian(text: &str) -> Vec<u8> {
-        text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+    fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        let marked = format!("\u{feff}{text}");
+        marked.encode_utf16().flat_map(order).collect()
     }
-    let saves: [Save; 6] = [
-        little_endian,
-        |text| little_endian(&format!("\u{feff}{text}")),
-        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    let saves: [Save; 5] = [
+        |text| utf16(text, u16::to_le_bytes),
+        |text| utf16(text, u16::to_be_bytes),
         |text| gzip(text),
-        |text| gzip(little_endian(text)),
+        |text| gzip(utf16(text, u16::to_le_bytes)),
         |text| text.split_inclusive('\n').flat_map(gzip).collect(),
     ];
     assert_all_read(&saves.map(|save| (format!("{FIRST}\r\n{SECOND}\r\n"), save)));
@@ -86,8 +86,13 @@ fn a_file_in_a_legacy_encoding_is_refused_whole() {
     let latin1 = [FIRST.as_bytes(), b"\n{\"key\":\"caf\xE9\",\"value\":1}\n"].concat();
     let output = assert_refused_whole(&replica, latin1, "Windows-1252");
     assert_says(&output, "line 2 ");
-    let utf32 = FIRST.chars().flat_map(|it| u32::from(it).to_le_bytes());
+    let marked = format!("\u{feff}{FIRST}");
+    let utf32 = marked.chars().flat_map(|it| u32::from(it).to_le_bytes());
     assert_refused_whole(&replica, utf32.collect::<Vec<u8>>(), "UTF-32");
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        let unmarked: Vec<u8> = FIRST.encode_utf16().flat_map(order).collect();
+        assert_refused_whole(&replica, unmarked, "UTF-16 without a byte order mark");
+    }
 }
 
 #[test]

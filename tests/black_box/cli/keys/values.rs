@@ -43,15 +43,21 @@ fn encodings_line_ends_and_blank_lines_do_not_change_a_value() {
         ("\r\n{\r\n\"é\": 1\r\n}\r\n\r\n \r\n", json!({"é": 1})),
         ("Grüße 🦀\r\n", json!("Grüße 🦀")),
     ] {
-        for text in [text.to_owned(), format!("\u{feff}{text}")] {
-            let utf16 = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
-            let utf8 = text.clone().into_bytes();
-            for contents in [utf8, utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
-                let output = fixture.put_file(&contents).expect_code(0);
-                assert_eq!((fixture.stored(), &*output.stderr), (value.clone(), ""));
-            }
+        let marked = format!("\u{feff}{text}");
+        let utf16 = |order: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(order).collect();
+        let [little, big]: [Vec<u8>; 2] = [u16::to_le_bytes, u16::to_be_bytes].map(utf16);
+        for contents in [text.as_bytes(), marked.as_bytes(), &little, &big] {
+            let output = fixture.put_file(contents).expect_code(0);
+            assert_eq!((fixture.stored(), &*output.stderr), (value.clone(), ""));
         }
     }
+}
+
+#[test]
+fn zero_bytes_in_a_value_are_stored() {
+    let fixture = Fixture::new();
+    fixture.put_file(b"a\0b\0c\0").expect_code(0);
+    assert_eq!(fixture.stored(), "a\0b\0c\0");
 }
 
 #[test]
