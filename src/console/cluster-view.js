@@ -54,13 +54,11 @@ function verdict(status) {
 }
 
 /** @param {Status} status */
-function findings({ problems, warnings, notes = [] }) {
-  // Behind a proxy, a node of an older release may respond. Its status has no notes.
-  return problems.length + warnings.length + notes.length > 0 &&
-    h("ul.findings", { tabindex: 0, "aria-label": "Problems, warnings and notes" },
+function findings({ problems, warnings }) {
+  return problems.length + warnings.length > 0 &&
+    h("ul.findings", { tabindex: 0, "aria-label": "Problems and warnings" },
       problems.map((it) => findingItem("bad", it)),
-      warnings.map((it) => findingItem("warn", it)),
-      notes.map((it) => findingItem("idle", it)));
+      warnings.map((it) => findingItem("warn", it)));
 }
 
 /** @param {import("./monitor.js").Reshard} reshard */
@@ -72,7 +70,7 @@ function reshardProgress({ description, nodes, ready }) {
 }
 
 /** @param {Status} status */
-function redisHomes({ "redis-homes": groups = [] }) {
+function redisHomes({ "redis-homes": groups }) {
   return groups.length > 0 && h("section.card.homes", { id: "homes" },
     h("h2", {}, "Redis homes"),
     h("dl.figures", {}, groups.map(({ site, homes }) =>
@@ -137,14 +135,13 @@ function stateName(replica) {
 
 /** @param {Replica} replica @param {Status} status */
 function nodeCard(replica, status) {
-  const { "socket-address": address, zone, version, level, links } = replica;
+  const { "socket-address": address, zone, version, links } = replica;
   const [tone, problem] = [replicaTone(replica), trouble(replica)];
   const [disk, free] = [replica["disk-bytes"], replica["disk-free-bytes"]];
   const notes = [
     zone,
     replica["redis-site"] && `site ${replica["redis-site"]}`,
     version && `version ${version}`,
-    level && `level ${level}`,
     disk !== null && `${bytes(disk)} on disk, ${bytes(free)} free`,
     address === status.asked && "serves this page",
     status.reshard && status.reshard.copying.includes(address) && "copying keys",

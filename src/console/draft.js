@@ -24,11 +24,7 @@ import { patchesBetween } from "./patches.js";
  * @typedef {"key" | "value" | "ttl"} Field
  */
 
-const PATCH_LEVEL = 2;
-const TOUCH_LEVEL = 3;
 const TIMEOUT_MS = 10_000;
-const NEEDS_TOUCH = "Below level 3, a new TTL would erase patches from other replicas. Run " +
-  "“causet level 3”, or replace the value";
 const NEEDS_SCORES = 'A sorted set has only fields such as "$z:member": "1.5", and at least one. ' +
   "To store another type, delete the key first.";
 const NEEDS_PORT = "Change lists and streams through the Redis port. Here, only their TTL can " +
@@ -71,11 +67,6 @@ async function stored(key, entry) {
 /** @param {string} key */
 async function read(key) {
   return stored(key, await access.session.get(key));
-}
-
-/** A write that needs a higher level would raise it, which is the operator's decision. */
-async function readLevel() {
-  return Number((await fetchRoute("level", "level", timeout())).level);
 }
 
 /** @param {Stored | null} state @returns {number | null} */
@@ -205,7 +196,7 @@ export class Draft {
     }
     const target = this.conflict?.version === ifUnchanged ? this.conflict.theirs : this.base;
     await this.#write("save", async () => {
-      const patches = target && (await this.#patchesFor(target));
+      const patches = target && this.#patchesFor(target);
       this.adopt(await (patches ? this.#patch(patches, ifUnchanged) : this.#put(ifUnchanged)));
       this.message = { tone: "good", text: "Saved." };
     });
@@ -215,18 +206,12 @@ export class Draft {
    * Returns the patches and the touch that make the user's changes, or null if they need a PUT.
    * @param {Stored} target The state that the changes are applied to.
    */
-  async #patchesFor(target) {
+  #patchesFor(target) {
     const text = this.text.trim();
     const isSame = text === this.base?.text;
     if (this.replacesWhole || !this.base || !(isSame || target.type)) return null;
-    const level = await readLevel();
-    if (level < PATCH_LEVEL) return null;
     const patches = isSame ? [] : patchesBetween(target.type, target.text, text);
     if (!patches || !this.isTtlEdited) return patches;
-    if (level < TOUCH_LEVEL) {
-      if (target.type) throw new RangeError(NEEDS_TOUCH);
-      return null;
-    }
     const ttl = this.#ttlToWrite();
     /** @type {import("./patches.js").Patch} */
     const touch = (session, key, options) => session.touch(key, ttl, options);

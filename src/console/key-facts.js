@@ -31,7 +31,7 @@ export class PageFacts {
       try {
         this.#known.set(key, { text, ms: performance.now(), facts: await readFacts(key, signal) });
       } catch {
-        // A cluster below level 4 cannot tell. The list reports any other failure itself.
+        // The list reports the failure itself.
         return;
       }
       redraw();

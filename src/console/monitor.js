@@ -19,15 +19,15 @@ import { onTabRank, tabRank } from "./tabs.js";
  *   "disk-free-bytes": number | null, requests: number | null, links: Link[],
  *   away: boolean, version: string | null, slots: number | null, "slots-copied": number | null,
  *   "store-max-bytes": number | null, "store-used-percent": number | null,
- *   level: number | null, clock: Clock | null, "redis-site"?: string | null}} Replica
+ *   clock: Clock | null, "redis-site": string | null}} Replica
  * @typedef {{site: string | null, nodes: string[], homes: string[]}} HomeGroup
  * @typedef {{description: string, nodes: number, ready: number, copying: string[],
  *   pending: boolean}} Reshard
  * @typedef {{well: boolean, summary: string | null, problems: Finding[], warnings: Finding[],
- *   notes: Finding[], level: number, asked: string, "time-ms": number, "shard-count": number,
+ *   asked: string, "time-ms": number, "shard-count": number,
  *   "stable-age-seconds": number | null, reshard: Reshard | null, replicas: Replica[],
- *   "redis-homes"?: HomeGroup[],
- *   "redis-databases"?: Array<{database: number, role: string}>}} Status
+ *   "redis-homes": HomeGroup[],
+ *   "redis-databases": Array<{database: number, role: string}>}} Status
  * @typedef {{id: string | null, replicas: Replica[]}} Shard
  */
 

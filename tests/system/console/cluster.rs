@@ -2,8 +2,6 @@
 
 use super::{node, six_nodes};
 use crate::rigs::browser::Browser;
-use crate::support::directories::upgraded_cluster_in;
-use crate::support::files::temp_dir;
 use crate::support::{Cluster, Request, redis, secured_mode};
 
 #[test]
@@ -42,23 +40,6 @@ fn shows_a_healthy_cluster(browser: &Browser, cluster: &Cluster) {
         let rate = browser.texts("#rate").concat().replace(',', "");
         rate.parse::<u32>().is_ok_and(|rate| rate > 0)
     });
-}
-
-#[test]
-fn the_cluster_view_suggests_the_level_until_it_is_raised() {
-    let Some(browser) = Browser::start() else {
-        return;
-    };
-    let dir = temp_dir();
-    let cluster = upgraded_cluster_in(&dir, 2);
-    browser.open(&cluster[0].url());
-    let card = node(&cluster[1].name());
-    browser.await_text(&card, "level 1");
-    browser.await_text(".findings .idle span", "causet level 5");
-    browser.await_texts("#health", &["Well"]);
-    cluster[0].cli(&["level", "5"]).expect_code(0);
-    browser.await_text(&card, "level 5");
-    browser.await_texts(".findings .idle span", &[]);
 }
 
 #[test]

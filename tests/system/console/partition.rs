@@ -37,7 +37,6 @@ fn a_minority_says_so_and_its_edits_erase_nothing_on_the_other_side() {
             .settings(&[("zone", zone)])
     };
     let (cluster, proxy) = Cluster::behind_proxy(["east", "north", "west"].map(zoned));
-    cluster.await_highest_level();
     let [here, there] = [&cluster[0], &cluster[1]];
     for key in ["likes", "views"] {
         patch(here, key, r#""increment":46"#);
