@@ -437,7 +437,7 @@ export class KeyAbsent extends PatchRejected {}
 /** Some nodes run a release without this kind of write, or were down at its first use. */
 export class NeedsUpgrade extends CausetError {
   constructor(nodes: string[], facts: { status: number; happened: Happened });
-  /** After 503, the cluster has named these nodes. After 400 or 405, they have responded so. */
+  /** The nodes that the cluster names, as `IP:PORT`. */
   readonly nodes: string[];
 }
 

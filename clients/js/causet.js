@@ -536,6 +536,16 @@ function hasOptionalBody({ unforced }) {
   return unforced === "";
 }
 
+/**
+ * True if the same node may take the operation without `force`. Nothing was applied. A forced
+ * delete needs room in the request and in the store, and some proxies refuse the body of a DELETE.
+ * @param {Operation} operation @param {Answer} refusal
+ */
+function mayConcernForce(operation, { status }) {
+  if (hasOptionalBody(operation)) return status >= 400 && status !== 401;
+  return operation.unforced !== undefined && [413, 507].includes(status);
+}
+
 /** @param {Operation} operation */
 function needsBody(operation) {
   return Boolean(operation.fields) && !hasOptionalBody(operation);
@@ -599,10 +609,7 @@ class Attempt {
     try {
       return await this.#run(operation);
     } catch (error) {
-      // A node of release 0.2.0 refuses `force` in a batch, and some proxies refuse the body of a
-      // DELETE. Nothing was applied in either case.
-      const status = error instanceof Rejected ? error.answer.status : 0;
-      if (operation.unforced === undefined || status < 400 || status === 401) throw error;
+      if (!(error instanceof Rejected) || !mayConcernForce(operation, error.answer)) throw error;
       return this.#run({ ...operation, fields: operation.unforced, unforced: undefined });
     }
   }
@@ -824,10 +831,7 @@ function expireField(ttl) {
   return `"expire":${encode(ttl, "the time until expiry")},`;
 }
 
-/**
- * Leaves out the defaults, because a node of release 0.2.0 refuses members that it does not know.
- * @param {import("./causet.js").PatchOptions} options
- */
+/** @param {import("./causet.js").PatchOptions} options */
 function patchOptionFields({ ttl, expire, ifExists }) {
   const deadline = expire === undefined ? "" : expireField(expire);
   return ttlField(ttl) + deadline + (ifExists ? '"if-exists":true,' : "");
@@ -924,6 +928,7 @@ function resultsOf({ texts }) {
 // Parses a response into its status, JSON members, metadata token and error text.
 // ------------------------------------------------------------------------------------------------
 
+/** The error of a node of release 0.7.0 that cannot enable a kind of write yet. */
 const LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level";
 const OWNERS_OUTDATED = "Nodes must be upgraded for this request";
 
@@ -949,11 +954,6 @@ class Answer {
 
   get isUnsatisfied() {
     return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
-  }
-
-  /** True if the node's release is too old for a member of the patch or the batch. */
-  get namesUnknownMember() {
-    return this.status === 400 && /^(writes\[\d+\]: )?unknown member /.test(this.detail);
   }
 
   /**
@@ -1225,8 +1225,6 @@ class Failures {
   #full;
   /** @type {string | undefined} */
   #handshake;
-  /** @type {Map<string, number>} The nodes at these URLs are too old, and have these statuses. */
-  #outdated = new Map();
   /** @type {Map<Peer, Answer>} */
   denials = new Map();
   /** @type {Set<Peer>} The nodes that the call need not try again. */
@@ -1330,8 +1328,11 @@ class Failures {
       if (denial) return this.#refused(denial, Denied);
       return new TlsError(this.#handshake + earlierAttempt(happened), { happened });
     }
-    const upgrade = this.#neededUpgrade(answers);
-    if (upgrade && !this.#isInDoubt) return upgrade;
+    const blocked = answers.find((it) => it.needsUpgrade(this.#operation.method));
+    const outdated = blocked?.members.nodes ?? [];
+    if (outdated.length > 0 && !this.#isInDoubt) {
+      return new NeedsUpgrade(outdated, { status: 503, happened });
+    }
     const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
     const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
     const Kind = this.#isUnsatisfied ? Unsatisfied : Unavailable;
@@ -1361,18 +1362,6 @@ class Failures {
     return isRejected && this.#said.size === this.#nodes.length && this.#responses.size === 0;
   }
 
-  /**
-   * Prefers the nodes that a 503 names, because they include those that the session lacks.
-   * @param {Answer[]} answers
-   */
-  #neededUpgrade(answers) {
-    const blocked = answers.find((it) => it.needsUpgrade(this.#operation.method));
-    const [status] = blocked ? [503] : this.#outdated.values();
-    const facts = { status, happened: this.#happened };
-    const nodes = blocked?.members.nodes ?? [...this.#outdated.keys()];
-    return nodes.length > 0 ? new NeedsUpgrade(nodes, facts) : null;
-  }
-
   /** @param {Happened} happened */
   #suspect(happened) {
     const isWrite = !isRead(this.#operation);
@@ -1387,14 +1376,9 @@ class Failures {
       answer.members.detail = "the patch applies only to an existing key";
       throw this.#refused(answer, KeyAbsent);
     }
-    const lacksPatches = answer.status === 405 && this.#operation.method === "PATCH";
     if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
-    else if (lacksPatches || answer.namesUnknownMember) this.#outdated.set(node.url, answer.status);
     else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
-    else if (answer.status === 404 && this.#operation.method === "POST") {
-      answer.members.detail = `the release of ${node.url} has no batches; upgrade it`;
-      this.#full ??= answer;
-    } else throw this.#refused(answer);
+    else throw this.#refused(answer);
   }
 
   /** @param {Answer} answer */

@@ -57,7 +57,7 @@ class Site:
             "listen": self.node[0],
             "zone": self.name.lower(),
         }
-        node |= {"data-dir": f"{directory}/{index}", "level": "2", "log": "error"}
+        node |= {"data-dir": f"{directory}/{index}", "log": "error"}
         web = ["-m", "uvicorn", "app:app", f"--app-dir={HERE}", f"--port={self.web[1]}", "--log-level=warning"]
         self._commands = [
             [options.causet, "replica", *(f"--{name}={it}" for name, it in node.items())],

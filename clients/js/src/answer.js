@@ -4,6 +4,7 @@ import { decode, memberTexts, parseObject, tokenOf } from "./json.js";
 
 /** @typedef {import("./event-stream.js").EventStream} EventStream */
 
+/** The error of a node of release 0.7.0 that cannot enable a kind of write yet. */
 export const LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level";
 export const OWNERS_OUTDATED = "Nodes must be upgraded for this request";
 
@@ -29,11 +30,6 @@ export class Answer {
 
   get isUnsatisfied() {
     return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
-  }
-
-  /** True if the node's release is too old for a member of the patch or the batch. */
-  get namesUnknownMember() {
-    return this.status === 400 && /^(writes\[\d+\]: )?unknown member /.test(this.detail);
   }
 
   /**

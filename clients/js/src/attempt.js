@@ -60,6 +60,16 @@ function hasOptionalBody({ unforced }) {
   return unforced === "";
 }
 
+/**
+ * True if the same node may take the operation without `force`. Nothing was applied. A forced
+ * delete needs room in the request and in the store, and some proxies refuse the body of a DELETE.
+ * @param {Operation} operation @param {Answer} refusal
+ */
+function mayConcernForce(operation, { status }) {
+  if (hasOptionalBody(operation)) return status >= 400 && status !== 401;
+  return operation.unforced !== undefined && [413, 507].includes(status);
+}
+
 /** @param {Operation} operation */
 function needsBody(operation) {
   return Boolean(operation.fields) && !hasOptionalBody(operation);
@@ -123,10 +133,7 @@ export class Attempt {
     try {
       return await this.#run(operation);
     } catch (error) {
-      // A node of release 0.2.0 refuses `force` in a batch, and some proxies refuse the body of a
-      // DELETE. Nothing was applied in either case.
-      const status = error instanceof Rejected ? error.answer.status : 0;
-      if (operation.unforced === undefined || status < 400 || status === 401) throw error;
+      if (!(error instanceof Rejected) || !mayConcernForce(operation, error.answer)) throw error;
       return this.#run({ ...operation, fields: operation.unforced, unforced: undefined });
     }
   }

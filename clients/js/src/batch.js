@@ -34,10 +34,7 @@ export function expireField(ttl) {
   return `"expire":${encode(ttl, "the time until expiry")},`;
 }
 
-/**
- * Leaves out the defaults, because a node of release 0.2.0 refuses members that it does not know.
- * @param {import("../causet.js").PatchOptions} options
- */
+/** @param {import("../causet.js").PatchOptions} options */
 export function patchOptionFields({ ttl, expire, ifExists }) {
   const deadline = expire === undefined ? "" : expireField(expire);
   return ttlField(ttl) + deadline + (ifExists ? '"if-exists":true,' : "");

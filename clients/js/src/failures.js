@@ -34,8 +34,6 @@ export class Failures {
   #full;
   /** @type {string | undefined} */
   #handshake;
-  /** @type {Map<string, number>} The nodes at these URLs are too old, and have these statuses. */
-  #outdated = new Map();
   /** @type {Map<Peer, Answer>} */
   denials = new Map();
   /** @type {Set<Peer>} The nodes that the call need not try again. */
@@ -139,8 +137,11 @@ export class Failures {
       if (denial) return this.#refused(denial, Denied);
       return new TlsError(this.#handshake + earlierAttempt(happened), { happened });
     }
-    const upgrade = this.#neededUpgrade(answers);
-    if (upgrade && !this.#isInDoubt) return upgrade;
+    const blocked = answers.find((it) => it.needsUpgrade(this.#operation.method));
+    const outdated = blocked?.members.nodes ?? [];
+    if (outdated.length > 0 && !this.#isInDoubt) {
+      return new NeedsUpgrade(outdated, { status: 503, happened });
+    }
     const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
     const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
     const Kind = this.#isUnsatisfied ? Unsatisfied : Unavailable;
@@ -170,18 +171,6 @@ export class Failures {
     return isRejected && this.#said.size === this.#nodes.length && this.#responses.size === 0;
   }
 
-  /**
-   * Prefers the nodes that a 503 names, because they include those that the session lacks.
-   * @param {Answer[]} answers
-   */
-  #neededUpgrade(answers) {
-    const blocked = answers.find((it) => it.needsUpgrade(this.#operation.method));
-    const [status] = blocked ? [503] : this.#outdated.values();
-    const facts = { status, happened: this.#happened };
-    const nodes = blocked?.members.nodes ?? [...this.#outdated.keys()];
-    return nodes.length > 0 ? new NeedsUpgrade(nodes, facts) : null;
-  }
-
   /** @param {Happened} happened */
   #suspect(happened) {
     const isWrite = !isRead(this.#operation);
@@ -196,14 +185,9 @@ export class Failures {
       answer.members.detail = "the patch applies only to an existing key";
       throw this.#refused(answer, KeyAbsent);
     }
-    const lacksPatches = answer.status === 405 && this.#operation.method === "PATCH";
     if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
-    else if (lacksPatches || answer.namesUnknownMember) this.#outdated.set(node.url, answer.status);
     else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
-    else if (answer.status === 404 && this.#operation.method === "POST") {
-      answer.members.detail = `the release of ${node.url} has no batches; upgrade it`;
-      this.#full ??= answer;
-    } else throw this.#refused(answer);
+    else throw this.#refused(answer);
   }
 
   /** @param {Answer} answer */

@@ -10,8 +10,6 @@ import { VirtualWorld } from "./virtual.js";
 
 const { KeyAbsent, KeyFull, Session, WrongType } = patientClient();
 
-const oldRelease = refusal(405, "Method not allowed");
-
 function blocked(_, response) {
   const error = "Nodes must be up and upgraded to raise the level";
   response.writeHead(503).end(JSON.stringify({ error, nodes: ["10.0.0.7:8090"] }));
@@ -40,24 +38,18 @@ test("a rejection ends the call, reports an earlier attempt, and adds its metada
   }
 });
 
-test("an increment passes over a node of an older release", async (t) => {
-  const [old, current] = [await pretender(t, oldRelease), await pretender(t, blocked, served(1))];
-  assert.equal((await new Session([old.url, current.url]).increment("k", 1)).value, 1);
-  assert.deepEqual([old.requests.length, current.requests.length], [1, 2]);
+test("an increment is repeated after a request to upgrade", async (t) => {
+  const { url, requests } = await pretender(t, blocked, served(1));
+  assert.equal((await new Session(url).increment("k", 1)).value, 1);
+  assert.equal(requests.length, 2);
 });
 
 test("the nodes to upgrade are named", async () => {
   const world = new VirtualWorld();
-  const old = world.node(oldRelease);
-  const current = world.node(blocked);
-  for (const [urls, named] of [
-    [[old.url], old.url],
-    [[old.url, current.url], "10.0.0.7:8090"],
-  ]) {
-    const thrown = await new world.client.Session(urls).increment("k", 1).catch((it) => it);
-    assert.ok(thrown instanceof world.client.NeedsUpgrade, thrown);
-    assert.deepEqual([thrown.nodes, thrown.happened], [[named], "no"]);
-  }
+  const session = new world.client.Session(world.node(blocked).url);
+  const thrown = await session.increment("k", 1).catch((it) => it);
+  assert.ok(thrown instanceof world.client.NeedsUpgrade, thrown);
+  assert.deepEqual([thrown.nodes, thrown.happened], [["10.0.0.7:8090"], "no"]);
 });
 
 test("an id of null does not make an increment repeatable", async (t) => {
@@ -146,10 +138,7 @@ test("a forced delete of an absent key has the result of a plain one", async (t)
 });
 
 test("a refused batch loses only the force that the session has added", async (t) => {
-  const detail = 'writes[0]: unknown member "force"; expected key';
-  const { url, requests } = await pretender(t, (_, response) =>
-    response.writeHead(400).end(JSON.stringify({ error: "Batch is malformed", detail })),
-  );
+  const { url, requests } = await pretender(t, refusal(507, "Store is full"));
   const writes = [
     { key: "a", delete: true },
     { key: "b", delete: true, force: true },
@@ -158,7 +147,7 @@ test("a refused batch loses only the force that the session has added", async (t
     { key: "e", add: ["x"].values() },
   ];
   const session = new Session(url, { preferAvailable: true });
-  await assert.rejects(session.writeMany(writes.values()), { name: "NeedsUpgrade" });
+  await assert.rejects(session.writeMany(writes.values()), { name: "Refused", status: 507 });
   const [first, second] = requests.map((request) => sent(request).writes);
   assert.deepEqual(first.filter((it) => "force" in it).map(({ key }) => key), ["a", "b"]);
   assert.deepEqual(second, [{ key: "a", delete: true }, ...first.slice(1)]);

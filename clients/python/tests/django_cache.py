@@ -83,6 +83,22 @@ class Caching(SimpleTestCase):
         cache.delete_pattern("xx*")
         self.assertEqual([*cache.get_many(["short", LONG])], ["short"])
 
+    def test_the_placeholder_of_an_earlier_release_s_delete_is_no_entry(self):
+        for key, value in [("count", 1), ("text", "a"), (LONG, "a")]:
+            current_session().put(cache._key(key, None), None, ttl=60)
+            self.assertEqual((cache.get(key, "absent"), cache.has_key(key), cache.ttl(key)), ("absent", False, 0))
+            self.assertRaises(ValueError, cache.incr, key)
+            self.assertEqual((cache.add(key, value), cache.get(key)), (True, value))
+
+    def test_counters_of_earlier_releases_are_incremented_touched_and_deleted(self):
+        for key in ("put", "put and incremented"):
+            current_session().put(cache._key(key, None), 5, ttl=1000)
+        current_session().increment(cache._key("put and incremented", None), 2, ttl=1000)
+        for key, total in [("put", 6), ("put and incremented", 8)]:
+            self.assertEqual((cache.add(key, 0), cache.incr(key), cache.touch(key, 5000)), (False, total, True))
+            self.assertTrue(4900 < cache.ttl(key) <= 5001)
+            self.assertEqual((cache.get(key), cache.delete(key), cache.get(key)), (total, True, None))
+
 
 class MethodsOfDjangoRedis(SimpleTestCase):
     def setUp(self):
@@ -224,8 +240,6 @@ class Eviction(SimpleTestCase):
 
 
 class Traffic(SimpleTestCase):
-    """Below level 3, a delete also reads the values that it deletes."""
-
     def setUp(self):
         self.addCleanup(cache.clear)
 

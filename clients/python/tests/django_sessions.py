@@ -176,8 +176,6 @@ class Sessions(SimpleTestCase):
 
 
 class Size(SimpleTestCase):
-    """Below level 3, no save is a patch."""
-
     def test_only_the_request_that_creates_a_session_saves_it_without_a_patch(self):
         session, patches = SessionStore(), []
         for step in (session.cycle_key, session.items):

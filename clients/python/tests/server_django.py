@@ -3,8 +3,8 @@
 import os
 import sys
 import time
-from unittest import mock
 
+import two_keys
 import under_gunicorn
 from causet.django.sessions import SessionStore
 from django.conf import settings
@@ -68,7 +68,7 @@ def log_out(request):
 
 
 def log_in_with_two_keys(request):
-    with mock.patch("causet.django.config.Config.has_touches", return_value=False, create=True):
+    with two_keys.for_new_sessions():
         request.session["user"] = "ann"
         request.session.create()
 

@@ -9,7 +9,6 @@ import causet
 from paused_clock import paused_clock
 from pretender import Pretender, Reply, reply
 
-OLD_RELEASE = reply(405, error="Method not allowed")
 BLOCKED = reply(503, error="Nodes must be up and upgraded to raise the level", nodes=["10.0.0.7:8090"])
 
 
@@ -44,17 +43,15 @@ class Patches(unittest.TestCase):
             causet.Session(node.address).write_many([causet.Increment("a", 1)])
         self.assertIs(raised.exception.results[0].rejection, causet.Overflow)
 
-    def test_an_increment_passes_over_a_node_of_an_older_release(self) -> None:
-        with scripted(OLD_RELEASE) as old, scripted(BLOCKED, reply(201, value=1, v={})) as new:
-            self.assertEqual(causet.Session([old.address, new.address]).increment("a", 1).value, 1)
-        self.assertEqual((len(old.asked), len(new.asked)), (1, 2))
+    def test_an_increment_is_repeated_after_a_request_to_upgrade(self) -> None:
+        with scripted(BLOCKED, reply(201, value=1, v={})) as node:
+            self.assertEqual(causet.Session(node.address).increment("a", 1).value, 1)
+        self.assertEqual(len(node.asked), 2)
 
     def test_the_nodes_to_upgrade_are_named(self) -> None:
-        with scripted(OLD_RELEASE) as old, scripted(BLOCKED) as new:
-            for nodes, named in [([old], f"http://{old.address}"), ([old, new], "10.0.0.7:8090")]:
-                with paused_clock(), self.assertRaises(causet.NeedsUpgrade) as raised:
-                    causet.Session([node.address for node in nodes], deadline=3).add("a", ["x"])
-                self.assertEqual((raised.exception.nodes, raised.exception.happened), ([named], causet.Happened.NO))
+        with scripted(BLOCKED) as node, paused_clock(), self.assertRaises(causet.NeedsUpgrade) as raised:
+            causet.Session(node.address, deadline=3).add("a", ["x"])
+        self.assertEqual((raised.exception.nodes, raised.exception.happened), (["10.0.0.7:8090"], causet.Happened.NO))
 
     def test_a_patch_that_would_be_misread_is_not_sent(self) -> None:
         mistakes: list[tuple[str, Any]] = [
@@ -108,7 +105,7 @@ class ForcedDeletes(unittest.TestCase):
         self.assertEqual(forced, plain)
 
     def test_a_refused_batch_loses_only_the_force_that_the_session_has_added(self) -> None:
-        refusal = reply(400, error="Batch is malformed", detail='writes[0]: unknown member "force"; expected key')
+        refusal = reply(507, error="Store is full")
         writes: list[Any] = [
             causet.Delete("a"),
             causet.Delete("b", force=True),
@@ -116,7 +113,7 @@ class ForcedDeletes(unittest.TestCase):
             causet.Delete("d", None),
             causet.Add("e", iter(["x"])),
         ]
-        with scripted(refusal) as node, self.assertRaises(causet.NeedsUpgrade):
+        with scripted(refusal) as node, self.assertRaisesRegex(causet.Refused, "Store is full"):
             causet.Session(node.address, prefer_available=True).write_many(iter(writes))
         first, second = (body["writes"] for body in sent(node))
         self.assertEqual([write["key"] for write in first if "force" in write], ["a", "b"])

@@ -68,7 +68,8 @@ impl Job for Operation {
             attempt.limits.step += REPLICATION_WAIT;
         }
         let mut result = attempt.run(self).await;
-        if result.as_ref().is_err_and(Setback::may_concern_force)
+        if let Err(setback) = &result
+            && setback.may_concern_force(self)
             && let Some(unforced) = self.unforced()
         {
             result = attempt.run(&unforced).await;
@@ -83,12 +84,6 @@ impl Job for Operation {
             );
         }
         match result {
-            Err(Setback::Refused(mut refusal))
-                if self.method == Method::POST && refusal.is_from_node && refusal.status == 404 =>
-            {
-                refusal.reason += ": its release has no batches; upgrade it";
-                Err(Setback::Full(refusal))
-            }
             Ok(reply) if self.needs_key && reply.status == StatusCode::NOT_FOUND => {
                 Err(Setback::Rejected {
                     key: self.decoded_key().unwrap_or_default(),

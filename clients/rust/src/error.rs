@@ -76,10 +76,9 @@ pub enum Error {
         nodes.join(" ")
     )]
     NeedsUpgrade {
-        /// After 503, the nodes that the cluster names, as `IP:PORT`. After 400 or 405, the
-        /// session's nodes that have responded so, as URLs.
+        /// The nodes that the cluster names, as `IP:PORT`.
         nodes: Vec<String>,
-        /// The HTTP status.
+        /// The HTTP status, which is 503.
         status: u16,
         /// Whether another attempt applied the patch.
         write: Fate,

@@ -27,8 +27,8 @@ struct NodeFailures {
     response: Option<String>,
     /// The latest response, if it is not that of a node.
     foreign: Option<Refusal>,
-    /// The latest response, if it asks for an upgrade.
-    upgrade: Option<Upgrade>,
+    /// The nodes that the latest response asks to upgrade.
+    outdated: Vec<String>,
     /// The reason why the latest attempt got no response; `None` if it got one.
     silence: Option<String>,
     /// True if an attempt got no response, other than on a connection that had been idle.
@@ -43,7 +43,6 @@ enum Exclusion {
     Undeliverable(String),
     Denied(Refusal),
     Tls(String),
-    Outdated,
 }
 
 impl Exclusion {
@@ -54,7 +53,6 @@ impl Exclusion {
             Self::Denied(_) => 1,
             Self::Tls(_) => 2,
             Self::Undeliverable(_) => 3,
-            Self::Outdated => 4,
         }
     }
 }
@@ -70,17 +68,6 @@ impl NodeFailures {
     /// True if the node is excluded, or was tried and has never responded.
     fn is_unpromising(&self) -> bool {
         self.exclusion.is_some() || (self.was_unreachable && self.response.is_none())
-    }
-
-    /// Records a response that asks for an upgrade, and returns its description.
-    fn record_upgrade(&mut self, upgrade: Upgrade) -> String {
-        match self.upgrade.insert(upgrade) {
-            Upgrade::Responder { status, error } => {
-                self.exclusion = Some(Exclusion::Outdated);
-                format!("{status} {error}")
-            }
-            Upgrade::Others { error, nodes } => format!("503 {error}: {}", nodes.join(" ")),
-        }
     }
 
     fn describe(&self) -> Option<String> {
@@ -191,7 +178,7 @@ impl<'a> Failures<'a> {
         let failures = &mut self.nodes[node];
         if !matches!(setback, Setback::NoResponse(_)) {
             failures.foreign = None;
-            failures.upgrade = None;
+            failures.outdated.clear();
         }
         let response = match setback {
             Setback::Unsendable(reason) => {
@@ -205,7 +192,11 @@ impl<'a> Failures<'a> {
                     write: self.write,
                 });
             }
-            Setback::Outdated(upgrade) => failures.record_upgrade(upgrade),
+            Setback::Outdated(Upgrade { error, nodes }) => {
+                let response = format!("503 {error}: {}", nodes.join(" "));
+                failures.outdated = nodes;
+                response
+            }
             Setback::Refused(refusal) if refusal.is_from_node => {
                 return Err(self.refused(node, &refusal));
             }
@@ -302,27 +293,11 @@ impl<'a> Failures<'a> {
         }
     }
 
-    /// Prefers the nodes that a 503 names, because they include those that the session lacks.
     fn needs_upgrade(&self) -> Option<Error> {
-        let mut status = None;
-        let mut nodes = Vec::new();
-        for (node, failures) in self.nodes.iter().enumerate() {
-            match &failures.upgrade {
-                Some(Upgrade::Responder { status: own, .. }) => {
-                    status.get_or_insert(*own);
-                    nodes.push(self.cluster.address(node).to_string());
-                }
-                Some(Upgrade::Others { nodes: named, .. }) => {
-                    status = Some(503);
-                    nodes.clone_from(named);
-                    break;
-                }
-                None => {}
-            }
-        }
-        (!nodes.is_empty()).then_some(Error::NeedsUpgrade {
-            nodes,
-            status: status?,
+        let blocked = self.nodes.iter().find(|it| !it.outdated.is_empty())?;
+        Some(Error::NeedsUpgrade {
+            nodes: blocked.outdated.clone(),
+            status: 503,
             write: self.write,
         })
     }

@@ -10,10 +10,11 @@ use serde_json::value::RawValue;
 use crate::connection::RawResponse;
 use crate::error::{FOREIGN, Fate, UNSATISFIED, is_unsatisfied};
 use crate::rejection::Rejection;
+use crate::request::Operation;
 use crate::request_failure::Failure;
 use crate::version::Version;
 
-/// The error of a node that cannot allow patches yet.
+/// The error of a node of release 0.7.0 that cannot enable a kind of write yet.
 const LEVEL_BLOCKED: &str = "Nodes must be up and upgraded to raise the level";
 /// The error of a node that could forward the request only to nodes of an older release.
 const OWNERS_OUTDATED: &str = "Nodes must be upgraded for this request";
@@ -67,15 +68,6 @@ impl ResponseBody {
         self.result.as_deref() == Some("absent")
     }
 
-    /// True if the node's release is too old for a member of the patch or the batch.
-    fn names_unknown_member(&self) -> bool {
-        let detail = self.detail.as_deref().unwrap_or_default();
-        let in_batch = detail.strip_prefix("writes[");
-        let in_batch = in_batch.and_then(|rest| rest.split_once("]: "));
-        let defect = in_batch.map_or(detail, |(_index, defect)| defect);
-        defect.starts_with("unknown member ")
-    }
-
     pub(crate) fn rejection(&self) -> Option<Rejection> {
         Rejection::from_error(self.error.as_ref()?)
     }
@@ -118,7 +110,7 @@ pub(crate) enum Setback {
     /// Another attempt may succeed. If the request was a write, `write` tells whether it may have
     /// taken effect at this node. `reason` starts with the status.
     Transient { write: Fate, reason: String },
-    /// This node has no room, or lacks the route, but another may not. Nothing was applied.
+    /// This node has no room, but another may have. Nothing was applied.
     Full(Refusal),
     /// This node does not accept the credentials, but another may have newer files. Nothing was
     /// applied.
@@ -133,7 +125,7 @@ pub(crate) enum Setback {
         cause: Rejection,
         detail: String,
     },
-    /// This node or others must be upgraded for a patch. Nothing was applied.
+    /// Some nodes must be upgraded for a patch. Nothing was applied.
     Outdated(Upgrade),
     /// The request is not valid HTTP. Nothing was sent.
     Unsendable(String),
@@ -154,15 +146,17 @@ impl Setback {
         }
     }
 
-    /// True if the same node may take the request without `force`. A node of release 0.2.0 refuses
-    /// that member in a batch, and some proxies refuse the body of a DELETE. Nothing was applied.
-    pub(crate) fn may_concern_force(&self) -> bool {
-        match self {
-            Self::Refused(refusal) | Self::Denied(refusal) | Self::Full(refusal) => {
-                refusal.status >= 400 && refusal.status != 401
-            }
-            Self::Outdated(Upgrade::Responder { .. }) => true,
-            _ => false,
+    /// True if the same node may take `operation` without `force`. Nothing was applied. A forced
+    /// delete needs room in the request and in the store, and some proxies refuse the body of a
+    /// DELETE.
+    pub(crate) fn may_concern_force(&self, operation: &Operation) -> bool {
+        let (Self::Refused(refusal) | Self::Denied(refusal) | Self::Full(refusal)) = self else {
+            return false;
+        };
+        if operation.has_optional_body() {
+            refusal.status >= 400 && refusal.status != 401
+        } else {
+            matches!(refusal.status, 413 | 507)
         }
     }
 
@@ -209,31 +203,23 @@ impl Refusal {
     }
 }
 
-/// The nodes that keep a patch from being served.
+/// A 503 that names the nodes that keep a patch from being served. They may only be down for a
+/// moment.
 #[derive(Debug)]
-pub(crate) enum Upgrade {
-    /// The node that has responded, with 400 or 405.
-    Responder { status: u16, error: String },
-    /// The nodes that a 503 names. They may only be down for a moment.
-    Others { error: String, nodes: Vec<String> },
+pub(crate) struct Upgrade {
+    pub(crate) error: String,
+    pub(crate) nodes: Vec<String>,
 }
 
 /// Recognizes the responses to a patch that ask for an upgrade.
 pub(crate) fn needed_upgrade(received: &RawResponse, method: &Method) -> Option<Upgrade> {
-    let status = received.status.as_u16();
-    if !matches!(status, 400 | 405 | 503) {
+    if received.status != StatusCode::SERVICE_UNAVAILABLE {
         return None;
     }
-    let body: ResponseBody = serde_json::from_slice(&received.body).ok()?;
-    let is_too_old = body.names_unknown_member();
-    let error = body.error?;
-    let nodes = body.nodes;
-    match (error.as_str(), method == Method::PATCH) {
-        _ if status == 400 => is_too_old.then_some(Upgrade::Responder { status, error }),
-        ("Method not allowed", true) => Some(Upgrade::Responder { status, error }),
-        (LEVEL_BLOCKED, _) | (OWNERS_OUTDATED, true) => Some(Upgrade::Others { error, nodes }),
-        _ => None,
-    }
+    let ResponseBody { error, nodes, .. } = serde_json::from_slice(&received.body).ok()?;
+    let error = error?;
+    let is_needed = error == LEVEL_BLOCKED || (error == OWNERS_OUTDATED && method == Method::PATCH);
+    is_needed.then_some(Upgrade { error, nodes })
 }
 
 /// Classifies a response by its status, `Retry-After` header and body.

@@ -134,8 +134,7 @@ impl Watch {
     /// that, the watch reconnects without end, with three exceptions:
     ///
     /// - [`Error::Denied`], once a denial has lasted for 10 s or for the deadline;
-    /// - [`Error::Refused`] with status 400 or 404. A node of a release without watches answers
-    ///   404;
+    /// - [`Error::Refused`] with status 400 or 404;
     /// - an error for which [`Error::is_unsatisfied`] holds, once the nodes have lacked the write
     ///   of a delivered event for 10 s.
     ///

@@ -24,12 +24,10 @@ use serde_json::{Value, json};
 use super::tls_front::{Authorities, FrontSettings, TlsFront};
 use super::{Driver, Mode, Step, assert_none_failed, read_file};
 use crate::support::credentials::{Authority, Credentials};
-use crate::support::directories::upgraded_cluster_in;
-use crate::support::files::{TempDir, temp_dir};
 use crate::support::full_replica::full_replica;
 use crate::support::gateway::{Faults, Gateway};
 use crate::support::proxy::Proxy;
-use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, slots, timeouts, until};
+use crate::support::{Cluster, Metadata, Replica, TIMEOUT, slots, timeouts};
 
 /// The deadline of a case that does not expect to reach it. A call may need dozens of requests,
 /// while it shares its thread with other cases.
@@ -94,8 +92,6 @@ enum Backend {
     Guarded,
     /// A replica with another tokens file.
     Outdated,
-    /// A replica that cannot allow patches, because its peer is down.
-    Blocked,
 }
 
 fn cases(library: &str) -> Vec<Case> {
@@ -116,8 +112,6 @@ struct Backends {
     _partition: Proxy,
     guarded: Replica,
     outdated: Replica,
-    blocked: Cluster,
-    _directories: TempDir,
     authorities: Authorities,
     /// The values of the placeholders that all cases share.
     placeholders: Vec<(String, String)>,
@@ -131,25 +125,12 @@ struct Paths {
     fronts: Vec<TlsFront>,
 }
 
-/// Raises the level, which needs every node, before the cases meet faults and compete for time.
-fn allow_patches(cluster: &Cluster) {
-    let raise = Request::new("PUT", "/level").json(&json!({"level": 4}));
-    let is_raised = || cluster[0].request(&raise).status == 200;
-    until(TIMEOUT, "the level is raised", is_raised);
-}
-
 impl Backends {
     fn start() -> Self {
         let sharded = Cluster::with_settings(4, &[("shard-count", "2")]);
-        allow_patches(&sharded);
-        let directories = temp_dir();
-        let mut blocked = upgraded_cluster_in(&directories, 2);
-        blocked[1].kill();
-        blocked.await_views(TIMEOUT, &[0], &[0]);
         // Only the nodes that start from here on need to notice a partition.
         timeouts::detect_silence();
         let (pair, partition) = Cluster::with_proxy_and_settings(2, &[("key-max-chars", "1024")]);
-        allow_patches(&pair);
         partition.partition();
         pair.await_views(TIMEOUT, &[1], &[1]);
         let credentials = [Credentials::new(), Credentials::new()];
@@ -174,8 +155,6 @@ impl Backends {
             placeholders: placeholders.map(|(name, it)| (name.to_owned(), it)).into(),
             credentials,
             pair,
-            blocked,
-            _directories: directories,
             full: full_replica(),
             sharded,
             _partition: partition,
@@ -190,7 +169,6 @@ impl Backends {
             Backend::Sharded => &self.sharded[0],
             Backend::Guarded => &self.guarded,
             Backend::Outdated => &self.outdated,
-            Backend::Blocked => &self.blocked[0],
         };
         Gateway::start(replica.client_address(), node.gateway.clone())
     }

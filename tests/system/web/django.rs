@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use super::servers::{Middleware, Policy, Server, Visitor, two_sites};
-use crate::support::directories::upgraded_cluster_in;
-use crate::support::files::temp_dir;
 use crate::support::full_replica::full_replica;
 use crate::support::python::{assert_passes, web_python};
 use crate::support::waiting::sleep;
@@ -14,11 +12,6 @@ use crate::support::{Cluster, Replica, TIMEOUT, http, secured_mode};
 fn assert_modules_pass(modules: &[&str]) {
     secured_mode::without_security();
     let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
-    cluster.await_highest_level();
-    assert_modules_pass_at(&cluster, modules);
-}
-
-fn assert_modules_pass_at(cluster: &Cluster, modules: &[&str]) {
     let Some(mut python) = web_python() else {
         return;
     };
@@ -47,12 +40,8 @@ fn the_tests_of_the_middleware_and_the_backends_pass() {
 }
 
 #[test]
-fn below_level_3_the_backends_work_and_do_not_end_the_way_back() {
-    secured_mode::without_security();
-    let dir = temp_dir();
-    let cluster = upgraded_cluster_in(&dir, 2);
-    assert_modules_pass_at(&cluster, &["django_level_2"]);
-    assert_eq!(cluster[0].level(), 2);
+fn sessions_that_earlier_releases_have_stored_in_two_keys_pass_the_same_tests() {
+    assert_modules_pass(&["django_two_keys"]);
 }
 
 /// Each request of this server extends the session.

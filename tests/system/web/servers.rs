@@ -23,7 +23,6 @@ pub(super) fn two_sites() -> (Cluster, Proxy) {
     secured_mode::without_security();
     timeouts::detect_silence();
     let (cluster, link) = Cluster::with_proxy_and_settings(2, &[("settle-ms", "500")]);
-    cluster.await_highest_level();
     link.delay(Duration::from_millis(40));
     (cluster, link)
 }

@@ -33,7 +33,6 @@ fn caching_proxy(cluster: &Cluster, servers: &[Server]) -> Option<Nginx> {
 fn a_page_for_a_shared_cache_has_no_cookie_and_one_that_has_written_becomes_private() {
     secured_mode::without_security();
     let mut cluster = Cluster::start(2);
-    cluster.await_highest_level();
     // No write becomes stable now, so every read is worth a cookie.
     cluster[1].kill();
     cluster[0].create("news", "1");

@@ -55,6 +55,13 @@ class Operation(NamedTuple):
     def needs_body(self) -> bool:
         return bool(self.members) and not self.has_optional_body
 
+    def may_concern_force(self, status: int) -> bool:
+        """True if a node that has refused the operation so may take it without `force`. Nothing was applied.
+
+        A forced delete needs room in the request and in the store, and some proxies refuse the body of a DELETE.
+        """
+        return (status >= 400 and status != 401) if self.has_optional_body else status in (413, 507)
+
     def request(self, envelope: Envelope) -> Request:
         body = b""
         if self.members or envelope.body:
@@ -112,9 +119,7 @@ class Attempt:
         try:
             return await self._run(operation)
         except Rejected as rejected:
-            # A node of release 0.2.0 refuses `force` in a batch, and some proxies refuse the body
-            # of a DELETE. Nothing was applied in either case.
-            if operation.unforced is None or rejected.answer.status < 400 or rejected.answer.status == 401:
+            if operation.unforced is None or not operation.may_concern_force(rejected.answer.status):
                 raise
             return await self._run(operation._replace(members=operation.unforced, unforced=None))
 

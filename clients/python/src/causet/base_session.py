@@ -15,7 +15,7 @@ from .context import Context
 from .credentials import Credentials
 from .encoding import body_members, compared, count, entry, path, pieces
 from .errors import KeyChanged
-from .node import Answer, Request
+from .node import Answer
 from .patch import is_repeatable
 from .report import Report
 from .runtime import Runtime
@@ -136,17 +136,6 @@ class BaseSession:
         if answer.status < 300 and not operation.is_read:
             self._context.has_written = True
         return answer
-
-    async def _read_level(self) -> int:
-        """Returns a node's level, or 0 if it does not tell."""
-        request = Request("GET", "/level", b"", "")
-        answer = await self._cluster.run(
-            Operation(request.method, request.path),
-            lambda node, _, limits: node.ask(request, limits),
-            self.deadline,
-            fails_fast=self._fails_fast,
-        )
-        return level if type(level := answer.members.get("level")) is int else 0
 
     async def _patch(self, patch: Patch | Touch, replicas: int | None) -> Answer:
         return await self._write("PATCH", patch.key, content_of(patch), (patch.if_unchanged, replicas))

@@ -37,7 +37,6 @@ class Failures:
         self._full: Answer | None = None
         self.denials: dict[str, Answer] = {}
         self._handshakes: dict[str, str] = {}  # The cause of each failed TLS handshake.
-        self._outdated: dict[str, int] = {}  # These nodes are too old, and have these statuses.
         self.timeouts = 0
 
     @property
@@ -123,11 +122,6 @@ class Failures:
             raise self._refused(answer._replace(members=members), KeyAbsent) from None
         if answer.status in (401, 403):
             self.denials[node] = answer
-        elif answer.names_unknown_member or (answer.status == 405 and self._operation.method == "PATCH"):
-            self._outdated[node] = answer.status
-        elif answer.status == 404 and self._operation.method == "POST":
-            detail = f"the release of {node} has no batches; upgrade it"
-            self._full = self._full or answer._replace(members={**answer.members, "detail": detail})
         elif answer.status == 507 or answer.is_foreign:
             self._full = self._full or answer
         else:
@@ -158,20 +152,12 @@ class Failures:
                 return self._refused(next(iter(self.denials.values())), Denied)
             node, cause = next(iter(self._handshakes.items()))
             return TlsError(node, cause, self._happened)
-        if not self._is_in_doubt and (upgrade := self._needed_upgrade(answers)):
-            return upgrade
+        blocked = next((answer for answer in answers if answer.needs_upgrade(self._operation.method)), None)
+        if blocked and not self._is_in_doubt:
+            return NeedsUpgrade(blocked.members["nodes"], 503, self._happened)
         error = (Unsatisfied if self.is_unsatisfied else Unavailable)(self._asked, self._said, self._happened)
         error.status = answers[0].status if answers else None
         return error
-
-    def _needed_upgrade(self, answers: list[Answer]) -> NeedsUpgrade | None:
-        """Prefers the nodes that a 503 names, because they include those that the session lacks."""
-        for answer in answers:
-            if answer.needs_upgrade(self._operation.method):
-                return NeedsUpgrade(answer.members["nodes"], 503, self._happened)
-        if not self._outdated:
-            return None
-        return NeedsUpgrade([*self._outdated], next(iter(self._outdated.values())), self._happened)
 
     def _refused(self, answer: Answer, kind: type[Refused] = Refused) -> Refused:
         said = dict(answer.members)

@@ -24,7 +24,6 @@ WAIT_NEEDS = 2.0  # With fewer seconds left, a node is asked not to wait: its re
 KEPT_MAX = 256  # Further idle connections are closed, so that a burst does not keep the node's slots.
 LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level"
 OWNERS_OUTDATED = "Nodes must be upgraded for this request"
-UNKNOWN_MEMBER = re.compile(r"(writes\[\d+\]: )?unknown member ")
 
 ADDRESS = re.compile(
     r"(?:http(?P<tls>s)?://)?(?:\[(?P<ipv6>[\da-f:.]+)\]|(?P<host>[^\s/:?#@\[\]]+)):(?P<port>\d{1,5})/?", re.I
@@ -52,11 +51,6 @@ class Answer(NamedTuple):
     @property
     def is_unsatisfied(self) -> bool:
         return self.status == 503 and str(self.members.get("error")).startswith("Causal dependencies not satisfied")
-
-    @property
-    def names_unknown_member(self) -> bool:
-        """True if the node's release is too old for a member of the patch or the batch."""
-        return self.status == 400 and bool(UNKNOWN_MEMBER.match(str(self.members.get("detail"))))
 
     def needs_upgrade(self, method: str) -> bool:
         """True for a 503 whose `nodes` keep a patch from being served. Nothing was written."""

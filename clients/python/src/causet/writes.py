@@ -141,7 +141,6 @@ def content_of(write: Write) -> dict[str, Any]:
 
 
 def options_of(patch: Patch) -> dict[str, Any]:
-    """Leaves out the defaults, because a node of release 0.2.0 refuses unknown members."""
     options: dict[str, Any] = {} if patch.ttl is None else {"ttl": patch.ttl}
     if patch.expire is not KEEP:
         options["expire"] = patch.expire

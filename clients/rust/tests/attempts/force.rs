@@ -56,15 +56,16 @@ async fn a_delete_does_without_the_default_force_if_a_proxy_refuses_its_body() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_batch_loses_only_the_force_that_the_session_has_added() {
-    let refusal =
-        r#"{"error":"Batch is malformed","detail":"writes[0]: unknown member \"force\""}"#;
-    let node = MockNode::new(&[Respond(400, refusal)]);
+    let node = MockNode::new(&[Respond(507, r#"{"error":"Store is full"}"#)]);
     let session = session(&[&node]).prefer_available(true);
     let batch = session.batch().delete("a").delete("b").force(true);
     let batch = batch.delete("c").force(false).put("d", &1);
     let batch = batch.delete("e").if_unchanged(&Version::absent());
     let error = batch.await.unwrap_err();
-    assert!(matches!(error, Error::NeedsUpgrade { .. }), "{error:?}");
+    assert!(
+        matches!(error, Error::Refused { status: 507, .. }),
+        "{error:?}"
+    );
     let mut expected = json!([
         {"key": "a", "delete": true, "force": true},
         {"key": "b", "delete": true, "force": true},

@@ -9,7 +9,6 @@ use super::CREATED;
 use super::mock_node::Behavior::{self, HangsUp, Respond};
 use super::mock_node::{MockNode, session};
 
-const OLD_RELEASE: Behavior = Respond(405, r#"{"error":"Method not allowed"}"#);
 const BLOCKED: Behavior = Respond(
     503,
     r#"{"error":"Nodes must be up and upgraded to raise the level","nodes":["10.0.0.7:8090"]}"#,
@@ -25,28 +24,22 @@ async fn a_counter_beyond_64_bits_is_exact() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_increment_passes_over_a_node_of_an_older_release() {
-    let old = MockNode::new(&[OLD_RELEASE]);
-    let new = MockNode::new(&[BLOCKED, CREATED]);
-    session(&[&old, &new]).increment("a", 1).await.unwrap();
-    assert_eq!((old.requests().len(), new.requests().len()), (1, 2));
+async fn an_increment_is_repeated_after_a_request_to_upgrade() {
+    let node = MockNode::new(&[BLOCKED, CREATED]);
+    session(&[&node]).increment("a", 1).await.unwrap();
+    assert_eq!(node.requests().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_nodes_to_upgrade_are_named() {
-    let old = MockNode::new(&[OLD_RELEASE]);
-    let new = MockNode::new(&[BLOCKED]);
-    for (session, named) in [
-        (session(&[&old]), format!("http://{}", old.address)),
-        (session(&[&old, &new]), "10.0.0.7:8090".to_owned()),
-    ] {
-        let session = session.with_deadline(Duration::from_secs(3));
-        match session.increment("a", 1).await {
-            Err(Error::NeedsUpgrade { nodes, write, .. }) => {
-                assert_eq!((nodes, write), (vec![named], Fate::DidNotHappen));
-            }
-            other => panic!("{other:?}"),
+    let node = MockNode::new(&[BLOCKED]);
+    let session = session(&[&node]).with_deadline(Duration::from_secs(3));
+    match session.increment("a", 1).await {
+        Err(Error::NeedsUpgrade { nodes, write, .. }) => {
+            assert_eq!(nodes, ["10.0.0.7:8090"]);
+            assert_eq!(write, Fate::DidNotHappen);
         }
+        other => panic!("{other:?}"),
     }
 }
 

@@ -90,21 +90,3 @@ async fn a_batch_has_touches_and_reports_the_remaining_time() {
     ]);
     assert_eq!(node.bodies()[0]["writes"], expected);
 }
-
-#[tokio::test(start_paused = true)]
-async fn only_an_unknown_member_makes_a_400_ask_for_an_upgrade() {
-    let unknown = r#"{"error":"Patch is malformed","detail":"unknown member \"expire\""}"#;
-    let other = r#"{"error":"Patch is malformed","detail":"\"unknown member \" is in both"}"#;
-    let node = MockNode::new(&[Respond(400, unknown), Respond(400, other)]);
-    let session = session(&[&node]);
-    let error = session.touch("a", TTL).await.unwrap_err();
-    assert!(
-        matches!(error, Error::NeedsUpgrade { status: 400, .. }),
-        "{error:?}"
-    );
-    let error = session.touch("a", TTL).await.unwrap_err();
-    assert!(
-        matches!(error, Error::Refused { status: 400, .. }),
-        "{error:?}"
-    );
-}

@@ -13,7 +13,6 @@ from ..batch import Incomplete
 from ..errors import KeyAbsent, KeyChanged, PatchRejected, Refused
 from ..session import Session
 from ..writes import Entry, Put
-from .config import config
 from .entries import Place, decode, has_value, is_counter
 from .keys import BATCH_KEYS, as_ttl, erase
 
@@ -111,7 +110,7 @@ def add(session: Session, place: Place, value: Any, ttl: float | None) -> bool:
     try:
         put_labels(session, place, encoded, ttl)
         with for_condition(session) as writer:
-            if entry is None and is_counter(value) and config().has_touches():
+            if entry is None and is_counter(value):
                 writer.increment(place.key, value, id=INITIAL_ID, ttl=ttl, if_unchanged=None)
             else:
                 writer.put(place.key, encoded, ttl=ttl, if_unchanged=entry)
@@ -126,11 +125,10 @@ def add(session: Session, place: Place, value: Any, ttl: float | None) -> bool:
 
 def touch(session: Session, place: Place, ttl: float | None) -> bool:
     """Returns false if the key does not exist, or does no longer for lack of room."""
-    move_deadline = touch_key if config().has_touches() else rewrite_key
     try:
-        exists = move_deadline(session, place.key, ttl)
+        exists = session.touch(place.key, ttl) is not None
         if exists and place.label:
-            move_deadline(session, place.label, ttl)
+            session.touch(place.label, ttl)
     except Refused as refusal:
         if refusal.status in NO_ROOM:
             erase(session, place.keys)
@@ -140,36 +138,18 @@ def touch(session: Session, place: Place, ttl: float | None) -> bool:
     return exists
 
 
-def touch_key(session: Session, key: str, ttl: float | None) -> bool:
-    return session.touch(key, ttl) is not None
-
-
-def rewrite_key(session: Session, key: str, ttl: float | None) -> bool:
-    """Below level 3 there is no touch. This write may win over a concurrent one at another site."""
-    while (entry := session.get_many([key])[key]) and has_value(entry):
-        with contextlib.suppress(KeyChanged):
-            with for_condition(session) as writer:
-                writer.put(key, entry.value, ttl=ttl, if_unchanged=entry)
-            return True
-    return False
-
-
 def increment(session: Session, place: Place, delta: Any) -> Any:
     """Returns the new value, or None if the key does not exist."""
     entry = read(session, place)
     if not entry or not has_value(entry):
         return None
-    ttl = None if entry.ttl is None else as_ttl(entry.ttl)
     if is_counter(entry.value) and is_counter(delta):
         try:
-            if config().has_touches():
-                return session.increment(place.key, delta, if_exists=True).value
-            # The TTL applies if the key expires meanwhile, and the increment creates it again.
-            return session.increment(place.key, delta, ttl=ttl).value
+            return session.increment(place.key, delta, if_exists=True).value
         except KeyAbsent:
             return None
         except PatchRejected:
             pass
     total = decode(entry) + delta
-    store(session, place, total, ttl)
+    store(session, place, total, None if entry.ttl is None else as_ttl(entry.ttl))
     return total

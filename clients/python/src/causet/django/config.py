@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -12,7 +11,6 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 
 from ..cookie_sessions import CookieSessions, Options
-from ..runtime import complete
 from ..session import Session
 
 if TYPE_CHECKING:
@@ -21,8 +19,6 @@ if TYPE_CHECKING:
 CONNECTION = ("NODES", "DEADLINE", "TOKEN", "TOKEN_FILE", "CA_FILE", "SSL_CONTEXT")
 OPTIONS = ("WAIT", "STRICT", "COOKIE_NAME", "COOKIE_DOMAIN", "SAME_SITE", "SECURE", "EXEMPT")
 NAMES = (*CONNECTION, *OPTIONS, "SECRET", "SESSION_LIFETIME")
-TOUCH_LEVEL = 3
-LEVEL_RECHECK_S = 1.0  # A cluster below that level is asked again after this time.
 
 
 class Config:
@@ -44,15 +40,6 @@ class Config:
         if lifetime_s is not None and (type(lifetime_s) not in (int, float) or not lifetime_s > 0):
             raise ValueError(f"SESSION_LIFETIME is a number of seconds above 0, not {lifetime_s!r}")
         self.session_lifetime_s: float | None = lifetime_s
-        self._has_touches = False
-        self._next_level_check = 0.0
-
-    def has_touches(self) -> bool:
-        """True if the cluster is at level 3. Below it, a touch would raise the level, and end the way back."""
-        if not self._has_touches and time.monotonic() >= self._next_level_check:
-            self._has_touches = complete(self.process_session._read_level()) >= TOUCH_LEVEL
-            self._next_level_check = time.monotonic() + LEVEL_RECHECK_S
-        return self._has_touches
 
     def cookie_sessions(self) -> CookieSessions[Session]:
         secret = self._secret or [settings.SECRET_KEY, *settings.SECRET_KEY_FALLBACKS]

@@ -1,7 +1,7 @@
 """The keys and values in which the cache keeps its entries.
 
 An integer is stored as it is, so that `incr` is an increment, which merges with concurrent ones. Any
-other value is pickled, and stored as Base64 text. Release 0.2.0 writes `null` before it deletes a key.
+other value is pickled, and stored as Base64 text. A delete by an earlier release may have left `null`.
 
 A long key is stored under its hash. So that a pattern can find it, the key follows the pickle, where
 `pickle.loads` ignores it. An integer has no such room, and a large value is too costly to

@@ -10,11 +10,10 @@ from ..batch import Incomplete
 from ..cookie import to_base64
 from ..errors import Refused
 from ..session import Session
-from ..writes import Delete, Entry, Put, Write
-from .config import config
+from ..writes import Delete, Entry
 
 KEY_MAX_CHARS = 50  # The default limit of a node.
-BATCH_KEYS = 500  # A batch takes 1,000 writes, and a key may need two.
+BATCH_KEYS = 500  # A batch takes at most 1,000.
 TTL_MIN_S = 0.001
 TTL_MAX_S = 100 * 365 * 24 * 3600  # A node accepts no more.
 
@@ -51,11 +50,11 @@ def erase(session: Session, keys: Iterable[str]) -> set[str]:
     """Deletes keys, and returns those that existed. Each delete wins over the writes before it, at any site."""
     existed: set[str] = set()
     for batch in batches([*dict.fromkeys(keys)]):
-        existed |= (erase_by_force if config().has_touches() else erase_by_placeholders)(session, batch)
+        existed |= erase_batch(session, batch)
     return existed
 
 
-def erase_by_force(session: Session, keys: Sequence[str]) -> set[str]:
+def erase_batch(session: Session, keys: Sequence[str]) -> set[str]:
     """A full store may refuse the tombstone of a key that it lacks, which must not keep a user from logging out."""
     try:
         results = session.write_many([Delete(key, force=True) for key in keys], ordered=False)
@@ -68,24 +67,3 @@ def erase_by_force(session: Session, keys: Sequence[str]) -> set[str]:
             raise
         results = incomplete.results
     return {result.key for result in results if result.status == 200}
-
-
-def erase_by_placeholders(session: Session, keys: Sequence[str]) -> set[str]:
-    """Serves the nodes without forced deletes, which cannot delete a key that they lack.
-
-    If the session has skipped some writes, such a key may yet arrive, so it is first written as
-    `null`. The delete then wins over the missing write.
-    """
-    existing = read_all(session, keys)
-    if wanted := keys if session._context.has_waived else [*existing]:
-        placeholders: list[Write] = [Put(key, None, ttl=60) for key in wanted if key not in existing]
-        try:
-            session.write_many([*placeholders, *map(Delete, wanted)], ordered=False)
-        # A full store refuses the placeholders, which must not keep a user from logging out.
-        except Refused as refusal:
-            if refusal.status != 507 or len(placeholders) < len(wanted):
-                raise
-        except Incomplete as incomplete:
-            if any(result.error and result.key in existing for result in incomplete.results):
-                raise
-    return {key for key, entry in existing.items() if entry.value is not None}

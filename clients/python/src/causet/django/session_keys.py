@@ -1,10 +1,10 @@
 """The keys in which a session is stored. In both forms, a logout is final.
 
-From level 3 on, a session is one object with the fields `data` and `created`. A save is a patch that
-needs the key to exist, so it cannot undo a logout at another site.
+A new session is one object with the fields `data` and `created`. A save is a patch that needs the key
+to exist, so it cannot undo a logout at another site.
 
-Below level 3, and in release 0.2.0, a session has two keys, and exists only while both do. The
-*anchor* is written once. The *data* is written at each save, and has the expiry. A concurrent save
+A session that an earlier release has created may have two keys, and exists only while both do. The
+*anchor* was written once. The *data* is written at each save, and has the expiry. A concurrent save
 may bring the data back after a logout, but nothing writes the anchor again.
 
 A session keeps the form in which it was created. Its name has a hash of the session key, so a reader
@@ -27,7 +27,6 @@ from .keys import BATCH_KEYS, as_ttl, digest, erase
 PREFIX = "django/session/"
 DATA = "/data"
 ANNEX = "/+"  # With `DATA`, the name still fits into the default limit on keys.
-ANCHOR_LIFETIME_S = 365 * 24 * 3600  # The least, without `SESSION_LIFETIME`.
 
 log = logging.getLogger("causet")
 
@@ -57,12 +56,7 @@ def read(session: Session, name: str) -> Stored | None:
 
 
 def create(session: Session, name: str, encoded: str, age: float) -> Stored:
-    if config().has_touches():
-        return put_whole(session, name, encoded, round(time.time(), 3), age)
-    # The data comes first, so that `delete_orphans` never finds a new anchor alone.
-    put_data(session, name, encoded, age)
-    session.put(name, True, ttl=as_ttl(config().session_lifetime_s or max(age, ANCHOR_LIFETIME_S)))
-    return Stored(encoded, None)
+    return put_whole(session, name, encoded, round(time.time(), 3), age)
 
 
 def put_whole(session: Session, name: str, encoded: str, created: float, age: float) -> Stored:
@@ -77,7 +71,7 @@ def update(session: Session, name: str, stored: Stored, encoded: str | None, age
     if stored.created is None:
         exists = bool((anchor := session.get(name)) and anchor.value)
         if exists:
-            put_data(session, name, encoded or stored.encoded, age)
+            session.put(name + DATA, (encoded or stored.encoded) if age > 0 else None, ttl=as_ttl(age))
         return exists
     ttl = as_ttl(min(age, time_left(stored.created)))
     # Writing the same data again could undo a change at another site.
@@ -88,10 +82,6 @@ def update(session: Session, name: str, stored: Stored, encoded: str | None, age
     except KeyAbsent:
         return False
     return True
-
-
-def put_data(session: Session, name: str, encoded: str, age: float) -> None:
-    session.put(name + DATA, encoded if age > 0 else None, ttl=as_ttl(age))
 
 
 def delete(session: Session, *names: str) -> None:
