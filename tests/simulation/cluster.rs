@@ -15,7 +15,6 @@ use causet::core::id::{Address, Key};
 use causet::core::metadata::Metadata;
 use causet::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use causet::core::wire::forward::KvsMethod;
-use causet::core::wire::link::VersionRange;
 use causet::core::write::Value;
 use causet::http::{self, SharedState};
 use causet::messages::causality::DigestReport;
@@ -128,13 +127,11 @@ impl Cluster {
         let node = Rc::new(Node::start(
             &self.settings[at],
             Environment {
-                may_found: true,
                 tap: None,
                 transport: self.network.transport(address),
                 wall_clock: Arc::new(self.clocks[at].clone()),
                 seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),
                 recovered: None,
-                versions: VersionRange::SUPPORTED,
             },
         ));
         self.network.attach(address, node.clone());

@@ -4,10 +4,10 @@ use std::fmt::Display;
 
 use causet::config::Settings;
 use causet::core::metadata::Metadata;
+use causet::core::wire::WireError;
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::forward::KvsMethod;
 use causet::core::wire::link::FORWARD_MAX_BYTES;
-use causet::core::wire::{self, WireError};
 use causet::service::{PeerError, peer};
 use causet::transport::Call;
 
@@ -149,7 +149,8 @@ fn every_call_checks_the_protocol_version_and_then_the_envelope() {
         let own = cluster.addresses[0];
         let other = "10.10.9.9:8090".parse().unwrap();
         let foreign = EnvelopeIdentity::new(Some("staging"), other).seal(own, b"");
-        let old = wire::PROTOCOL - 1;
+        // Release 0.7.0 begins its calls with 7 or more.
+        let old = 6;
         for call in Call::ALL {
             let refused = peer::handle_call(handle, call, &foreign).await;
             assert!(matches!(refused, Err(PeerError::Rejected(_))), "{call:?}");

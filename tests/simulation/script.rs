@@ -100,7 +100,7 @@ impl Script {
             .amend(|it| it.options.as_mut().unwrap().ttl_ms = Some(ttl_ms))
     }
 
-    /// Sends a request of a patch client, in a cluster that has raised its level.
+    /// Sends a request of a patch client.
     pub(crate) fn send_patch(
         mut self,
         node: usize,
@@ -116,12 +116,11 @@ impl Script {
             prefers_available: false,
         };
         let at_ms = self.now_ms;
-        self.plan.cluster.raises_level = true;
         self.plan.patch_requests.push(Timed { at_ms, event });
         self.wait(20)
     }
 
-    /// Sends a request of a string client without dependencies, in a new cluster.
+    /// Sends a request of a string client without dependencies.
     pub(crate) fn send_string(mut self, node: usize, key: u32, command: StringCommand) -> Self {
         let event = PlannedStringRequest {
             client: 0,
@@ -132,7 +131,6 @@ impl Script {
             prefers_available: false,
         };
         let at_ms = self.now_ms;
-        self.plan.cluster.is_new = true;
         self.plan.cluster.evictable = vec![CACHED_STRING_PREFIX.to_owned()];
         self.plan.string_requests.push(Timed { at_ms, event });
         self.wait(20)

@@ -39,12 +39,8 @@ fn set(number: u32, ttl_ms: u64) -> StringCommand {
 }
 
 #[test]
-fn strings_pass_with_basic_faults_and_the_rise_of_the_level() {
-    let events = [
-        "saves into a box",
-        "saves over a version",
-        "saves that ended other lives",
-    ];
+fn strings_pass_with_basic_faults() {
+    let events = ["saves over a version", "saves that ended other lives"];
     assert_pass(1..4, Plan::from_seed, &events);
 }
 
@@ -117,19 +113,19 @@ fn the_oracle_excuses_the_end_of_an_incarnation_that_was_collected_without_a_for
 }
 
 #[test]
-fn the_last_save_wins_at_a_node_that_is_cut_off_as_the_level_rises() {
+fn the_last_save_of_an_imported_string_wins_at_a_node_that_is_cut_off() {
     let save = |number| set(number, LASTING_TTL_MS);
-    let mut script = Script::new(3)
-        .send_string(0, LOGIN, save(1))
+    let import = StringCommand::Import(Text::Short(1), Expire::After(LASTING_TTL_MS));
+    Script::new(3)
+        .send_string(0, LOGIN, import)
         .send_string(0, LOGIN, save(2))
         .wait(2_000)
-        .inject([Fault::CutOff(vec![2]), Fault::RaiseLevel(0)])
+        .inject([Fault::CutOff(vec![2])])
         .wait(500)
         .send_string(0, LOGIN, save(3))
         .wait(3_000)
-        .send_string(2, LOGIN, save(4));
-    script.plan.cluster.is_new = false;
-    script.passes_with("saves over a version");
+        .send_string(2, LOGIN, save(4))
+        .passes_with("saves over a version");
 }
 
 mod long {

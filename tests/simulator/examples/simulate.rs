@@ -70,7 +70,7 @@ struct Arguments {
     /// With --homes: run groups that last seconds instead, and let the faults hit them
     #[arg(long, requires = "homes", conflicts_with_all = ["groups", "counts", "queues"])]
     long_groups: bool,
-    /// Add clients of Redis strings, and raise the level during some runs; not with --homes
+    /// Add clients of Redis strings; not with --homes
     #[arg(long)]
     strings: bool,
     /// Stop at the first seed that fails

@@ -92,11 +92,10 @@ const PATCH_EVENTS: [&str; 8] = [
 ];
 
 /// Events that must also occur if the batch has string clients.
-const STRING_EVENTS: [&str; 10] = [
+const STRING_EVENTS: [&str; 9] = [
     "saves that began a life",
     "saves over a string cell",
     "saves over a version",
-    "saves into a box",
     "saves that were touches",
     "saves that were PUTs",
     "saves that ended other lives",

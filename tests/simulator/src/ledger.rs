@@ -52,7 +52,7 @@ pub(super) struct RecordedWrite {
     pub(super) patch: Option<Arc<Patch>>,
     /// The time at which the value expires, if it does.
     pub(super) deadline: Option<Timestamp>,
-    /// The incarnation that a patch has joined, from level 3 on.
+    /// The incarnation that a patch has joined; `None` unless the write sets a part.
     pub(super) tag: Option<IncarnationTag>,
     /// The incarnations that a touch has leased, each with a flag that is true if it extends a
     /// version.

@@ -27,10 +27,8 @@ impl Ends<'_> {
         if write.effect.is_reset {
             return self.of_version(write);
         }
-        let own = self.of_own_incarnation(write);
-        let Some(tag) = &write.tag else {
-            return own;
-        };
+        let tag = (write.tag.as_ref()).expect("a patch that sets a part has a tag");
+        let own = self.of_own_incarnation(write, tag.incarnation);
         let with_version = |version: Option<&Write>| {
             let end = version.map_or(Deadline::PASSED, |it| self.of_version(it));
             if tag.basis.binds_to(version.map(|it| it.id)) {
@@ -70,14 +68,7 @@ impl Ends<'_> {
         }
     }
 
-    fn of_own_incarnation(&self, patch: &Write) -> Deadline {
-        let Some(tag) = &patch.tag else {
-            return self.overridden(
-                patch,
-                Incarnation::ending_at(patch.deadline.exact()),
-                patch.deadline,
-            );
-        };
+    fn of_own_incarnation(&self, patch: &Write, incarnation: Incarnation) -> Deadline {
         // A total has the deadline that its latest increment has copied.
         let is_in_total = |it: &&&Write| {
             self.increments.iter().any(|it| it.id == patch.id)
@@ -87,7 +78,7 @@ impl Ends<'_> {
         };
         let later = self.increments.iter().filter(is_in_total);
         let own = later.fold(patch.deadline, |all, it| all.or(it.deadline));
-        self.overridden(patch, tag.incarnation, own)
+        self.overridden(patch, incarnation, own)
     }
 
     /// Returns the deadline of `write` under the TTL overrides of `incarnation`. `own` is that

@@ -55,7 +55,7 @@ pub(crate) fn judge(
 #[derive(Default)]
 struct KeyWrites<'a> {
     resets: Vec<&'a Write>,
-    /// The touches, and the patches with a tag. Below level 3 there are none.
+    /// The touches, and the patches that set a part and so have a tag.
     with_incarnations: Vec<&'a Write>,
     /// For each part, the writes that name it and all resets.
     parts: BTreeMap<PartName<'a>, Vec<&'a Write>>,

@@ -69,12 +69,6 @@ impl Deadline {
         }
     }
 
-    /// Returns the deadline as a cell has it, if the bounds are equal.
-    pub(super) fn exact(self) -> Option<Timestamp> {
-        self.may_come()
-            .then(|| Timestamp::from_ms(self.earliest_ms))
-    }
-
     pub(super) fn may_come(self) -> bool {
         self.earliest_ms != NEVER
     }

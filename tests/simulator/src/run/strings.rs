@@ -5,17 +5,14 @@ use std::rc::Rc;
 
 use causet::core::metadata::Metadata;
 use causet::core::metadata::waiver::{Waiver, WriterCaps};
-use causet::core::request::{ClientRefusal, ClientWrite};
+use causet::core::request::ClientRefusal;
 use causet::core::store::{KeyOrder, ListQuery, Selection};
-use causet::service::{RequestContext, Router, ServiceError};
+use causet::service::{RequestContext, Router, ServiceError, availability};
 
 use super::requests::{ClientConnection, waiver_for};
 use super::{Claim, Run};
 use crate::ledger::RecordedWrite;
-use crate::plan::{
-    CACHED_STRING_KEYS, PlannedStringRequest, STRING_KEYS, STRING_PREFIX, StringCommand,
-};
-use crate::strings::port::PortCall;
+use crate::plan::{PlannedStringRequest, STRING_KEYS, STRING_PREFIX, StringCommand};
 use crate::strings::{self, Sent, StringClients, is_string_key, string_key};
 
 /// The number of keys in a snapshot.
@@ -88,14 +85,12 @@ impl StringExchange {
         let sent_ms = self.connection.now_ms();
         let execute = async |router: &Router| {
             let map = router.handle().topology().map.clone();
-            let call = PortCall {
-                router,
-                waiver: waive(router, &mut sent).await,
-                is_evictable: sent.planned.key < CACHED_STRING_KEYS,
-                number: sent.number,
-            };
-            let record = |it: &ClientWrite| self.clients.borrow_mut().record_write(&sent, it);
-            let served = Box::pin(call.execute(sent.kvs_request(), record)).await;
+            let waiver = waive(router, &mut sent).await;
+            let request = sent.kvs_request();
+            if let Some(write) = request.operation.as_write() {
+                self.clients.borrow_mut().record_write(&sent, write);
+            }
+            let served = Box::pin(availability::kvs(router, request, waiver)).await;
             (map, served.map(|it| it.response))
         };
         let (map, result) = self.connection.call(execute).await?;

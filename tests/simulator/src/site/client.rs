@@ -67,9 +67,7 @@ pub enum Failure {
 pub enum LoginForm {
     /// Objects, which are touched and patched.
     Object,
-    /// Strings below level 4. Each [`Action::Put`] is a SET.
-    Boxed,
-    /// Strings at level 4, which survive a stray visit to the other region.
+    /// Strings, which survive a stray visit to the other region. Each [`Action::Put`] is a SET.
     String,
 }
 
@@ -82,7 +80,7 @@ pub trait Connections: Timer {
     /// If the node gives no [`Answer`].
     async fn send(&mut self, node: usize, call: &Call<'_>) -> Result<Answer, Failure>;
 
-    /// Returns the present form of logins.
+    /// Returns the form of logins.
     fn login_form(&self) -> LoginForm {
         LoginForm::Object
     }

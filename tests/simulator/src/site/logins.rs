@@ -104,7 +104,7 @@ async fn log_in(client: &mut Client<'_, impl Connections>) -> Result<Option<Logi
     let key = client.new_key("login");
     let region = client.any_region();
     let written_ms = client.now_ms();
-    let changed_ms = (client.login_form() != LoginForm::Object).then_some(written_ms);
+    let changed_ms = (client.login_form() == LoginForm::String).then_some(written_ms);
     let text = changed_ms.map_or_else(|| r#"{"user":7}"#.to_owned(), string_of);
     let put = Action::Put(text, Some(client.load.login_ttl_ms));
     let answer = client.call(region, &key, put, "").await?;
@@ -153,8 +153,7 @@ impl Login {
             });
             return Ok(None);
         }
-        let strays = client.login_form() == LoginForm::String && client.rng.random_bool(0.1);
-        if strays {
+        if client.rng.random_bool(0.1) {
             self.stray(client).await?;
         }
         let sent_ms = client.now_ms();

@@ -66,7 +66,7 @@ pub(crate) struct Sent {
 }
 
 impl Sent {
-    /// Returns a request for one key in the form that a router at level 4 takes.
+    /// Returns a request for one key, as the Redis port passes it to its router.
     pub(crate) fn kvs_request(&self) -> KvsRequest {
         let key = string_key(self.planned.key);
         let write = self.write(key.clone());
@@ -155,17 +155,14 @@ impl StringClients {
         result: &Result<KvsResponse, ServiceError>,
         now_ms: u64,
     ) {
-        let mut is_patch = false;
         if let Some(request) = self.requests.get_mut(&sent.number) {
-            is_patch = request.write.change.as_patch().is_some();
             request.has_written = match result {
                 Ok(response) => Some(response.outcome.is_write()),
                 Err(error) => (!error.may_have_applied()).then_some(false),
             };
         }
         let is_rejected = match result {
-            // Another write may have replaced the box since it was read.
-            Ok(response) => matches!(response.outcome, KeyOutcome::Rejected(_)) && !is_patch,
+            Ok(response) => matches!(response.outcome, KeyOutcome::Rejected(_)),
             Err(error) => matches!(error, ServiceError::Invalid(_)),
         };
         if is_rejected {

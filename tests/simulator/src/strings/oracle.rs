@@ -203,7 +203,6 @@ impl Oracle<'_> {
             (Form::Creation, _) => "saves that began a life",
             (Form::Overwrite, _) => "saves over a string cell",
             (Form::Rewrite, _) => "saves over a version",
-            (Form::BoxPatch, _) => "saves into a box",
             (Form::Touch, Change::Save(_)) => "saves that were touches",
             (Form::Put, Change::Save(_)) => "saves that were PUTs",
             _ => "other writes of strings",
@@ -224,7 +223,7 @@ fn suits(write: &StringWrite<'_>, request: &Request, found: Option<&Leader<'_>>)
     let options = request.write.options;
     let text = match &request.write.change {
         Change::Put(_) | Change::Delete => return true,
-        Change::Patch(_) | Change::Edit(_) | Change::Copy(_) => return found.is_some(),
+        Change::Patch(_) | Change::Edit(_) | Change::Copy(_) => return false,
         Change::Touch => return found.is_some_and(|it| write.is_active_in(it.incarnation)),
         Change::Save(value) => Text::decode(value),
     };

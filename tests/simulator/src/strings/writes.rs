@@ -10,7 +10,6 @@ use causet::core::write::cell::{Cell, CellChange, CellContent, CellName};
 use causet::core::write::incarnation::Incarnation;
 
 use super::clients::Request;
-use super::port::box_field;
 use super::texts::is_cached;
 use crate::clock::EPOCH_MS;
 use crate::ledger::RecordedWrite;
@@ -33,8 +32,6 @@ pub(super) enum Form {
     Overwrite,
     /// A rewrite cell in the incarnation of a PUT.
     Rewrite,
-    /// A patch of a box, from a node below level 4.
-    BoxPatch,
     /// TTL overrides, and no new text.
     Touch,
 }
@@ -95,23 +92,12 @@ impl<'a> StringWrite<'a> {
             CellName::String(first) if *first == self.id => (Form::Creation, *first),
             CellName::String(first) => (Form::Overwrite, *first),
             CellName::Rewrite(version) => (Form::Rewrite, *version),
-            name => {
-                // A patch of an earlier box stays invisible.
-                let has_field = |put: &&Self| {
-                    let value = put.recorded.version.content.value();
-                    value.and_then(box_field).as_deref() == Some(name.label())
-                };
-                let first = cell.tag.as_ref().and_then(|tag| first_of(tag.incarnation));
-                let Some(put) = first.filter(has_field) else {
-                    return;
-                };
-                (Form::BoxPatch, put.id)
-            }
+            name => panic!("no command of a string client writes the cell {name:?}"),
         };
         if let CellContent::Field(value) = &cell.content {
             self.form = form;
             self.saved = Text::decode(value).map(|text| (incarnation, text));
-        } else if form != Form::BoxPatch {
+        } else {
             self.ended.push(incarnation);
         }
     }
@@ -147,9 +133,7 @@ impl<'a> StringWrite<'a> {
         let text = match &request.write.change {
             Change::Delete => return self.form == Form::Removal,
             Change::Touch => return self.form == Form::Touch && self.ended.is_empty(),
-            Change::Patch(_) | Change::Edit(_) | Change::Copy(_) => {
-                return !matches!(self.form, Form::Removal | Form::Creation);
-            }
+            Change::Patch(_) | Change::Edit(_) | Change::Copy(_) => return false,
             Change::Put(value) => {
                 return self.form == Form::Put && self.text() == Text::decode(value);
             }
@@ -165,7 +149,7 @@ impl<'a> StringWrite<'a> {
             Form::Overwrite | Form::Rewrite => {
                 !needs_put && self.overridden.is_empty() == expire.is_none()
             }
-            Form::Removal | Form::BoxPatch => false,
+            Form::Removal => false,
         };
         is_allowed && self.text() == text
     }
@@ -213,7 +197,6 @@ impl fmt::Display for StringWrite<'_> {
         }
         let notes = [
             (self.recorded.is_eviction, "an eviction"),
-            (self.recorded.patch.is_some(), "a patch"),
             (self.excuses.is_lost, "lost"),
             (self.is_separated(), "out of reach"),
         ];
