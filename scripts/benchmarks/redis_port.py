@@ -41,15 +41,9 @@ def with_port(cluster: Cluster, start: Start = subjects.running_cluster) -> Iter
 
 
 def await_highest_level(cluster: Cluster) -> None:
-    """A new cluster may be ready before its level rises, and would store the first strings in an older form."""
+    """Only for `--against` 0.7.0, which may be ready before its level rises, and would store strings in an older form."""
     with contextlib.closing(cluster.clients(timeout=60)[0]) as client:
-
-        def is_highest() -> bool:
-            level = client.ask("GET", "/level")[1]["level"]
-            # A build responds with 400 to a level that it does not know.
-            return bool(client.ask("PUT", "/level", {"level": level + 1})[0] == 400)
-
-        wait_until(60, "the cluster has its build's highest level", is_highest)
+        wait_until(60, "the cluster has level 5", lambda: client.ask("GET", "/level")[1]["level"] == 5)
 
 
 def cpu_us(servers: Servers, command: str, depth: int, requests: int) -> float:

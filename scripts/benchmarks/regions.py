@@ -17,7 +17,6 @@ from . import redis
 from .long_link import LongLink
 from .plan import Plan, turns
 from .processes import free_addresses
-from .redis_port import await_highest_level
 from .results import ATTEMPTS, REDIS, REMOTE_SAVE_TIME, SAVES_IN_PARTITION
 from .rows import ROUNDS, Figures, isolated
 from .sockets import connect
@@ -64,7 +63,6 @@ def running_sites(plan: Plan) -> Iterator[Regions]:
             replica.environment |= {"CAUSET_LISTEN": BEHIND_LINK, "CAUSET_REDIS_PORT": entry.rpartition(":")[2]}
             replica.environment |= {"CAUSET_REDIS_SITE": site, "CAUSET_ZONE": site}
         with running_cluster(cluster):
-            await_highest_level(cluster)
             yield Regions("causet", (east, west), link)
 
 

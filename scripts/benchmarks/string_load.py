@@ -56,14 +56,7 @@ def await_replicas(servers: Servers, replicas: int = 2) -> None:
     with connect(servers.addresses[0]) as connection, connection.makefile("rb") as replies:
         connection.sendall(b"INCR barrier\r\nWAIT %d 50000\r\n" % replicas)
         response = [replies.readline(), replies.readline()][1]
-    expected = b":%d\r\n" % replicas
-    # causet 0.4.0 has no WAIT, but its HTTP writes can wait for replicas.
-    if response.startswith(b"-UNSUPPORTED"):
-        put = request(servers.addresses[1], "PUT", "/kvs/barrier", {"value": 1})
-        with connect(servers.addresses[1]) as connection:
-            response, _ = exchange(connection, put.replace(b"\r\n", b"\r\nPrefer: replicas=%d, wait=30\r\n" % (replicas + 1), 1))
-        expected = b'"replicas":%d' % (replicas + 1)
-    if expected not in response:
+    if response != b":%d\r\n" % replicas:
         raise Violation(f"the replicas of {servers.addresses[0]} have not caught up: {response!r}")
 
 

@@ -122,7 +122,6 @@ def running_redis(size: int) -> Iterator[Callable[[Row], float]]:
 def running_site(program: Path, size: int) -> Iterator[Callable[[Row], float]]:
     cluster = Cluster(program, size, sync="interval")
     for replica in cluster.replicas:
-        # Release 0.6.0 has no role `queue`.
         replica.environment["CAUSET_REDIS_HOME"] = "east=redis/0/"
     with sites.running(sites.HOME, cluster) as site:
         ports = [f"127.0.0.1:{it.environment['CAUSET_REDIS_PORT']}" for it in cluster.replicas]
