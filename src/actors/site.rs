@@ -34,7 +34,7 @@ use self::gauges::HomeGauges;
 use self::handovers::Handovers;
 use crate::core::Millis;
 use crate::core::id::{Address, Scope};
-use crate::core::redis::home::{HANDOVER_MS, Homes, TICK_MS};
+use crate::core::redis::home::{Homes, TICK_MS};
 use crate::core::replica::ReplicaHealth;
 use crate::core::sharding::routing::Topology;
 use crate::messages::causality::ReadHealth;
@@ -280,12 +280,6 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
             ConnectionEvent::HandoverRequested(id, scope) => {
                 self.step(context, |site, now| {
                     site.handovers.add_request(channel, id, scope, now);
-                });
-                // The requesting peer waits only `HANDOVER_MS` for the response if it runs a
-                // release before 0.7.0. The next regular tick could come too late to answer, so
-                // this timer runs an extra step after exactly that time.
-                context.run_later(Duration::from_millis(HANDOVER_MS), |site, context| {
-                    site.step(context, |_, _| {});
                 });
             }
             ConnectionEvent::Ended => {

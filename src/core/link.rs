@@ -23,13 +23,11 @@
 //! - [`cadence`]: how often each peer gets a heartbeat.
 //! - [`round_trip`]: the estimate of the round-trip time, from which timeouts are derived.
 //! - [`role`]: whether the peer is a member. Only a member's pushes are accepted.
-//! - [`patience`]: whether the slow response to a repair request is still usable after an outage.
 
 pub mod cadence;
 pub mod forwards;
 pub mod inbox;
 pub mod outbox;
-pub mod patience;
 pub mod role;
 pub mod round_trip;
 pub mod session;
@@ -294,9 +292,8 @@ impl Link {
     }
 
     /// True if a long outage has ended since `sent_at`, or is in progress. The response to an HTTP
-    /// request sent at `sent_at` must then not be used until the link has finished its wait after
-    /// the outage. The kernel may have buffered the response during a partition, and the link must
-    /// not carry data so soon after a partition.
+    /// request sent at `sent_at` must then not be used. The kernel may have buffered the response
+    /// during a partition, and the link must not carry data so soon after a partition.
     ///
     /// A shorter outage breaks the link but leaves the response usable. The peer may only have been
     /// too busy with the request to send heartbeats.

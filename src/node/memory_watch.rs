@@ -1,4 +1,5 @@
 //! Measures the resident memory of the process, and tells the parts of the node that can free some.
+//! Also lets the allocator return freed memory to the operating system.
 
 use std::time::Duration;
 
@@ -12,6 +13,18 @@ use crate::service::NodeHandle;
 
 /// The minimum time between two warnings about memory pressure, unless the pressure rises.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The longest time that an idle node keeps freed memory.
+const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Calls the allocator periodically, for as long as the node runs. The allocator has no timer, and
+/// returns memory only during its own calls, of which an idle node makes too few.
+pub(super) async fn return_freed_memory() {
+    loop {
+        tokio::time::sleep(COLLECT_INTERVAL).await;
+        mimalloc::collect(false);
+    }
+}
 
 /// Measures the memory periodically, for as long as the node runs. Returns at once if the system
 /// reports no resident memory.

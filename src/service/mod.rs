@@ -103,11 +103,10 @@ mod tests {
         ForwardRequest, ForwardResponse, KvsOperation, KvsRequest, KvsResponse, LossReport,
         OwnerError, Wait,
     };
-    use crate::core::wire::{self, Level, ServingStatus};
+    use crate::core::wire::{self, ServingStatus};
     use crate::core::write::{Dependencies, Value};
     use crate::messages::causality::{
-        AwaitCondition, AwaitCopies, ClientRequest, ClusterCondition, NodeStatus, RaiseLevel,
-        ReadStatus,
+        AwaitCondition, AwaitCopies, ClientRequest, ClusterCondition, NodeStatus, ReadStatus,
     };
     use crate::messages::mailbox::{Edge, Mail, MailboxDepth, Reply};
     use crate::messages::peers::ForwardOnLink;
@@ -212,11 +211,9 @@ mod tests {
                     let _ = reply.send(NodeStatus {
                         serving,
                         is_disk_hung: false,
-                        level: Level::Plain,
                     });
                 }
             }),
-            raise_level: stub(actors, |_, RaiseLevel { reply, .. }| drop(reply)),
             await_condition: stub(actors, |actors, AwaitCondition { condition, reply }| {
                 actors.conditions.push(condition);
                 if let Some(held) = &mut actors.held_conditions {
@@ -371,7 +368,6 @@ mod tests {
             let handle = NodeHandle::new(HandleParts {
                 edges: edges(&actors),
                 identity: EnvelopeIdentity::new(None, address(1)),
-                versions: wire::link::VersionRange::SUPPORTED,
                 topology,
                 long_spans: SharedValue::default(),
                 directory_id: None,

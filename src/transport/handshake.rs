@@ -24,9 +24,8 @@ use crate::core::wire::link::{CONFIRMATION, CONTINUATION, Hello, HelloError, Ver
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The response to a peer that opens a link in plaintext although this node requires a cluster
-/// secret. The response is HTTP so that an older release, which does not support secrets, treats
-/// this node as an incompatible member. The older node then waits, instead of starting with an
-/// empty store while this node may have data.
+/// secret. The peer then waits, instead of starting with an empty store while this node may have
+/// data.
 pub const SECRET_REQUIRED_RESPONSE: &[u8] =
     b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 

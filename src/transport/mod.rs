@@ -51,8 +51,7 @@ pub enum Call {
     Feeds,
     /// Asks for the peer's status report, for the status of the cluster.
     Inspect,
-    /// Tells the peer to dismiss its reports of data loss. Peers support this call from protocol
-    /// version 11 on.
+    /// Tells the peer to dismiss its reports of data loss.
     Dismiss,
 }
 
@@ -193,8 +192,8 @@ pub trait PeerTransport: fmt::Debug {
     /// not count, so they cannot hide that the heartbeats' own connection is dead.
     fn last_response_bytes(&self, from: Address) -> Option<Instant>;
 
-    /// True if the HTTP server at `address` is a causet node. This distinguishes an old release,
-    /// which does not support links, from an unrelated server.
+    /// True if the HTTP server at `address` is a causet node. This distinguishes a node that
+    /// refuses a link from an unrelated server.
     fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool>;
 
     /// Discards the pooled connections to `to`, so that the next call opens a new connection.

@@ -127,8 +127,8 @@ pub(super) struct Parts {
     bytes: usize,
     /// The memory of all cells.
     cell_weight: usize,
-    /// The latest deadline among the expired cells that have become tombstones. Only nodes that
-    /// speak version 8 of the peer protocol create such tombstones.
+    /// The latest deadline among the expired cells that have become tombstones. Only data from
+    /// storage format 3 has such tombstones.
     expired_upto: Timestamp,
     /// The write IDs of the patches that were applied, even if their cells have been overwritten
     /// since.

@@ -193,10 +193,9 @@ impl KeyCells {
         ends
     }
 
-    /// Returns the field cell, if any, that holds a newer value of the key's Redis string. A
-    /// partitioned node that is still below cluster level 4 writes a SET as such a field, in the
-    /// JSON object that wraps the string. The field overrides the string cell, because the last SET
-    /// must win.
+    /// Returns the field cell, if any, that holds a newer value of the key's Redis string. Storage
+    /// format 4 stores a SET as such a field, in the JSON object that wraps the string. The field
+    /// overrides the string cell, because the last SET must win.
     pub(super) fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
         let leader = self.incarnations.leader()?;
         let cells = self

@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn requests_are_released_in_parking_order_when_their_writes_arrive() {
         let mut lot = lot(&[(2, 5), (1, 9), (2, 3), (2, 7), (1, 1)]);
-        assert_eq!(lot.release(upto(3, 9)), []);
+        assert_eq!(lot.release(upto(3, 9)).len(), 0);
         assert_eq!(lot.release(upto(2, 5)), [0, 2]);
         assert_eq!(lot.release(upto(1, 9)), [1, 4]);
         assert_eq!((lot.len(), lot.next_deadline()), (1, Some(103)));
@@ -190,7 +190,7 @@ mod tests {
             lot.park(request, (None, Timestamp::from_ms(ms)), 100)
                 .unwrap();
         }
-        assert_eq!(lot.release(upto(1, 9)), []);
+        assert_eq!(lot.release(upto(1, 9)).len(), 0);
         assert_eq!(lot.release(|_, (_, timestamp)| timestamp.ms() <= 5), [1]);
         assert_eq!(lot.expire(100), [0]);
     }

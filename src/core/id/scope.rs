@@ -13,7 +13,7 @@ pub enum Scope {
     Global,
     /// The home serves the keys that are assigned to its site, such as the keys of a job queue.
     /// Other sites may have served these keys during an outage, so the home must first get their
-    /// writes. This scope exists from protocol 12 on.
+    /// writes.
     Assigned,
 }
 

@@ -9,13 +9,12 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
-/// From protocol 11 on, this bit means that the `read_token` field holds the time
-/// [`Metadata::as_of`] instead of a token. Owners never read the token of a request. An older
-/// release therefore ignores the field, and runs the request at its current time.
+/// This bit means that the `read_token` field holds the time [`Metadata::as_of`] instead of a
+/// token. Owners never read the token of a request.
 const AS_OF: u64 = 1 << 63;
 
 /// The multiplier that shifts [`Metadata::role`] into bits 60 to 62 of the `read_token` field, just
-/// below the `AS_OF` bit. The role is sent from protocol 12 on.
+/// below the `AS_OF` bit.
 const ROLE_UNIT: u64 = 1 << 60;
 
 /// Serializes a field with `#[serde(with = "MetadataFields")]`. Clients get a different, JSON form.

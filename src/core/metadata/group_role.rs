@@ -2,7 +2,7 @@
 
 /// The position of a write in a *group*: a Redis transaction, script or command of several writes.
 /// The role tells the node which admission checks to relax, so that the group does not fail halfway
-/// (protocol §29). The variants' numbers are part of protocol 12.
+/// (protocol §29). The variants' numbers are part of the peer protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum GroupRole {
     /// The write gets all the usual checks.

@@ -33,7 +33,7 @@ pub enum CopyStep {
         patch: Arc<Patch>,
     },
     /// A forced DELETE that clears the key for a copy. The DELETE is refused unless the new
-    /// collection will fit into the store. This step needs version 12 of the peer protocol.
+    /// collection will fit into the store.
     Clear {
         /// The bytes that the new collection will take in the store.
         total_bytes: u64,

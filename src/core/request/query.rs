@@ -22,7 +22,7 @@ pub enum RedisType {
     Set,
     /// A JSON object in which every field holds the score of one member.
     SortedSet,
-    /// A list. Lists and streams need cluster level 5.
+    /// A list.
     List,
     /// A stream. Unlike the other collections, a stream exists even when it is empty.
     Stream,
@@ -113,8 +113,7 @@ pub enum KeyQuery {
         /// The most members to return.
         limit: usize,
     },
-    /// Like `Sample`, but for any collection, and the owner's answer includes the values. This
-    /// query needs cluster level 5.
+    /// Like `Sample`, but for any collection, and the owner's answer includes the values.
     PartSample {
         /// The seed for the random choice.
         seed: u64,
@@ -124,7 +123,7 @@ pub enum KeyQuery {
         may_repeat: bool,
     },
     /// Asks for the elements of a list that equal a given value. The owner's answer has the index
-    /// of each match, as decimal text. This query and `GreatestId` need cluster level 5.
+    /// of each match, as decimal text.
     Find(ElementSearch),
     /// Asks for the greatest ID that a stream has had, even if that entry was removed. The owner's
     /// answer has the label with that ID, and no content.

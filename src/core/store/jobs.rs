@@ -106,9 +106,8 @@ pub struct GarbageBounds {
     /// node.
     pub co_owners: Arc<BTreeSet<Address>>,
     /// The longest round trip to the `co_owners`. Concurrent SETs of a cache entry that are closer
-    /// in time than this do not count as a conflict. `None` if the cluster is below level 4,
-    /// because a SET then does not record which version it replaces.
-    pub race_ms: Option<Millis>,
+    /// in time than this do not count as a conflict.
+    pub race_ms: Millis,
     /// Before a reshard to fewer shards, the store must evict until it uses only this fraction of
     /// its limit. `None` if no such reshard is pending.
     pub cache_share: Option<CacheShare>,
@@ -187,7 +186,7 @@ impl Jobs {
         if store.tick_busy_keys(if store.is_memory_short { 0 } else { free_bytes }) {
             self.add(Job::PackKeys);
         }
-        store.conflicts.race_ms = bounds.race_ms;
+        store.conflicts.race_ms = Some(bounds.race_ms);
         store.is_collection_held_back = bounds.is_held_back;
         self.eviction
             .note_outage(bounds.is_held_back, bounds.latest);

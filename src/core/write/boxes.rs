@@ -1,5 +1,5 @@
-//! The JSON forms of Redis strings (ADR 42). HTTP always shows strings in these forms, and at
-//! cluster level 3 the strings are also stored in them.
+//! The JSON forms of Redis strings (ADR 42). HTTP always shows strings in these forms, and storage
+//! format 4 also stores the strings in them.
 //!
 //! | string | JSON |
 //! |---|---|

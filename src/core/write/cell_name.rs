@@ -36,8 +36,7 @@ pub enum ValueType {
     Elements(ElementKind),
 }
 
-/// Identifies a cell within its key. The variants after `TtlOverride` need cluster level 4, and the
-/// last two variants need level 5.
+/// Identifies a cell within its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellName {
     /// A top-level field of an object.
@@ -48,8 +47,7 @@ pub enum CellName {
     Increment(Arc<str>),
     /// The running total of one writer's increments, named by the write ID of the first increment.
     Total(WriteId),
-    /// The deadline of an incarnation, as the latest touch (such as EXPIRE) has set it. It needs
-    /// cluster level 3.
+    /// The deadline of an incarnation, as the latest touch (such as EXPIRE) has set it.
     TtlOverride(Incarnation),
     /// A Redis string, named by the SET that began its incarnation. Any node may overwrite the
     /// cell.
@@ -115,8 +113,8 @@ impl CellName {
     }
 
     /// Returns the size of a cell with this name and without a value, in bytes. An incarnation in a
-    /// part's name is not counted, so that the size limit allows a key the same number of parts at
-    /// every cluster level.
+    /// part's name is not counted, so that the size limit allows a key the same number of parts
+    /// whether or not their names have one.
     pub fn bytes(&self) -> usize {
         FIXED_BYTES
             + match self {

@@ -87,8 +87,7 @@ impl Basis {
     }
 }
 
-/// Records the incarnation to which a cell belongs. Cells that were written below cluster level 3
-/// have no tag.
+/// Records the incarnation to which a cell belongs. Cells from storage format 3 have no tag.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IncarnationTag {
     /// The incarnation that the cell's patch has joined or begun.

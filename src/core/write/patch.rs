@@ -13,7 +13,7 @@ use crate::core::write::element::ElementKind;
 use crate::core::write::value::Value;
 
 /// A patch that would grow the visible parts of a key beyond this many bytes is refused, because a
-/// response sends a key whole. From cluster level 4 on, Redis collections are exempt.
+/// response sends a key whole. Redis collections are exempt.
 pub const KEY_BYTES_MAX: usize = 8 << 20;
 
 /// The most bytes of one key that a response to a client or a peer carries. HTTP can read a larger
@@ -60,7 +60,7 @@ pub enum Patch {
     Fields(Vec<(Arc<str>, Option<Value>)>),
     /// Changes a set. True adds the member, and false removes it.
     Members(Vec<(Arc<str>, bool)>),
-    /// Like `Fields`, for the elements of a list or a stream. It needs cluster level 5.
+    /// Like `Fields`, for the elements of a list or a stream.
     Elements(ElementKind, Vec<(Arc<str>, Option<Value>)>),
 }
 

@@ -82,10 +82,8 @@ pub enum PlannedShare {
 /// The incarnation to which the cells of a patch belong.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum PlannedIncarnation {
-    /// The cells name no incarnation, because the cluster level is below 3.
-    #[default]
-    Untagged,
     /// The key is absent, and the patch begins an incarnation.
+    #[default]
     New,
     /// The cells join an existing incarnation, and get this tag.
     Joined(IncarnationTag),
@@ -165,7 +163,7 @@ impl PatchPlan {
     pub fn name_of(&self, part: CellName) -> CellName {
         match &self.incarnation {
             PlannedIncarnation::Joined(tag) => self.name_in(tag.incarnation, part),
-            PlannedIncarnation::New | PlannedIncarnation::Untagged => part,
+            PlannedIncarnation::New => part,
         }
     }
 
@@ -219,7 +217,7 @@ impl CellFactory<'_> {
     fn name_of(&self, part: CellName) -> CellName {
         match self.plan.incarnation {
             PlannedIncarnation::New => self.plan.name_in(Incarnation::begun_by(self.id), part),
-            _ => self.plan.name_of(part),
+            PlannedIncarnation::Joined(_) => self.plan.name_of(part),
         }
     }
 
@@ -238,28 +236,25 @@ impl CellFactory<'_> {
         };
         if !cell.is_tombstone() {
             cell.deadline = self.plan.deadline;
-            cell.tag = cell.name.is_part().then(|| self.tag()).flatten();
+            cell.tag = cell.name.is_part().then(|| self.tag());
         }
         Arc::new(cell)
     }
 
-    fn tag(&self) -> Option<IncarnationTag> {
+    fn tag(&self) -> IncarnationTag {
         match &self.plan.incarnation {
-            PlannedIncarnation::Untagged => None,
-            PlannedIncarnation::New => Some(IncarnationTag {
+            PlannedIncarnation::New => IncarnationTag {
                 incarnation: Incarnation::begun_by(self.id),
                 basis: Basis::Nothing,
-            }),
-            PlannedIncarnation::Joined(tag) => Some(tag.clone()),
+            },
+            PlannedIncarnation::Joined(tag) => tag.clone(),
         }
     }
 
     fn share(&self, planned: &PlannedShare) -> CellChange {
         let (name, share) = match planned.clone() {
             PlannedShare::Begin(label, author, amount) => {
-                let incarnation = self
-                    .tag()
-                    .map_or(Incarnation::begun_by(self.id), |it| it.incarnation);
+                let incarnation = self.tag().incarnation;
                 let share = Share {
                     first: self.id,
                     amount: Some(amount),

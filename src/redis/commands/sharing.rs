@@ -23,8 +23,7 @@ pub(crate) enum Sharing {
     Message,
 }
 
-/// A command that can run as a single write. This requires feature level 4 or later, and no
-/// condition such as NX.
+/// A command that can run as a single write. It must have no condition such as NX.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum SingleWrite {
     Set,

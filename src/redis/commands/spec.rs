@@ -90,39 +90,36 @@ impl Flags {
     pub(crate) const COPIES: Self = Self(1 << 16);
     /// The command only removes data, so it never has to wait for evictions to free space.
     pub(crate) const REMOVES: Self = Self(1 << 17);
-
-    /// The command is refused while the cluster is below feature level 5.
-    pub(crate) const LEVEL_5: Self = Self(1 << 18);
     /// The command lists the members of sets or sorted sets. If the command stores the members, its
     /// first key is the target.
-    pub(crate) const LISTS: Self = Self(1 << 19);
+    pub(crate) const LISTS: Self = Self(1 << 18);
     /// The command deletes its keys. If the client has just read a key's members, the command
     /// removes only the known members (ADR 59).
-    pub(crate) const DELETES: Self = Self(1 << 20);
+    pub(crate) const DELETES: Self = Self(1 << 19);
     /// The command pads a string up to an offset, so the offset decides how many bytes the command
     /// adds.
-    pub(crate) const PADS: Self = Self(1 << 21);
+    pub(crate) const PADS: Self = Self(1 << 20);
     /// The reply contains field values or scores, even without an option such as WITHSCORES.
-    pub(crate) const VALUES: Self = Self(1 << 22);
+    pub(crate) const VALUES: Self = Self(1 << 21);
     /// The command changes only its key's deadline.
-    pub(crate) const TOUCHES: Self = Self(1 << 23);
+    pub(crate) const TOUCHES: Self = Self(1 << 22);
     /// The command hands out queue elements or stream IDs, each of which must go to only one
     /// client. One node must therefore run the command for all sites.
-    pub(crate) const HANDS_OUT: Self = Self(1 << 24);
+    pub(crate) const HANDS_OUT: Self = Self(1 << 23);
     /// The command moves an element from its first key to its second. Only the first key must meet
     /// the single-node requirement of `HANDS_OUT`, because nothing is taken from the second.
-    pub(crate) const MOVES: Self = Self(1 << 25);
+    pub(crate) const MOVES: Self = Self(1 << 24);
     /// The command concerns the clients of the node that runs it, so the command must not be
     /// relayed to another node as part of a transaction.
-    pub(crate) const OF_NODE: Self = Self(1 << 26);
+    pub(crate) const OF_NODE: Self = Self(1 << 25);
     /// The command takes nothing out of a queue, so any site may run the command while the queue's
     /// own site is out of reach.
-    pub(crate) const ADDS: Self = Self(1 << 27);
+    pub(crate) const ADDS: Self = Self(1 << 26);
     /// The command empties the selected database.
-    pub(crate) const FLUSHES: Self = Self(1 << 28);
+    pub(crate) const FLUSHES: Self = Self(1 << 27);
     /// The command adds to one key, and an EXPIRE that follows the command may be merged into the
     /// same write.
-    pub(crate) const CARRIES_EXPIRY: Self = Self(1 << 29);
+    pub(crate) const CARRIES_EXPIRY: Self = Self(1 << 28);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0
@@ -187,17 +184,6 @@ pub(super) const fn command(
         flags: Flags(0),
         forms: &[],
     }
-}
-
-/// Like [`command`], for a command that is served only from feature level 5 on.
-pub(super) const fn level_5(
-    name: &'static str,
-    arity: i8,
-    keys: KeyPlaces,
-    usage: Usage,
-    handler: Handler,
-) -> CommandSpec {
-    command(name, arity, keys, usage, handler).with(Flags::LEVEL_5)
 }
 
 /// Builds the command table's entry for a command that is always refused with `reason`.
@@ -302,9 +288,9 @@ impl CommandSpec {
 
     /// True if the command's reads count as hits and misses.
     pub(crate) fn counts_lookups(&self, usage: Usage) -> bool {
-        matches!(usage, Usage::Read | Usage::Combine)
-            || usage == Usage::LocalUpdate && !self.has(Flags::LEVEL_5)
-            || self.has(Flags::LOOKUP)
+        // An option makes the command return the old value, as in SET with GET.
+        let has_read_option = usage == Usage::LocalUpdate && self.signature.usage != usage;
+        matches!(usage, Usage::Read | Usage::Combine) || has_read_option || self.has(Flags::LOOKUP)
     }
 
     /// True if the command itself may add data to one of its keys. False for scripts, whose calls

@@ -26,7 +26,7 @@ use super::signature::KeyPlaces::{
 };
 use super::sorted_sets::{self, RangeBy, combinations};
 use super::spec::Handler::{self, Ask, Edit, Evaluate, Immediate, Session};
-use super::spec::{CommandSpec, Control, Flags, command, level_5, refused};
+use super::spec::{CommandSpec, Control, Flags, command, refused};
 use super::streams::{self, reading};
 use super::strings::{self, set};
 use super::{client, hashes, increments, lists, reasons, scripts};
@@ -105,13 +105,14 @@ const STRINGS: &[CommandSpec] = &[
     command("DECRBY", 3, First, Count, awaited!(strings::incrby, -1))
         .with(Flags::CARRIES_EXPIRY),
     command("SETNX", 3, First, LocalReplace, awaited!(set::setnx)),
-    command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)),
-    command("GETDEL", 2, First, LocalUpdate, awaited!(strings::getdel)).with(Flags::REMOVES),
-    level_5("INCRBYFLOAT", 3, First, Add, awaited!(increments::incrbyfloat)),
-    level_5("MSETNX", -3, Pairs, LocalReplace, awaited!(set::msetnx)),
-    level_5("APPEND", 3, First, LocalUpdate, awaited!(strings::append))
+    command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)).with(Flags::LOOKUP),
+    command("GETDEL", 2, First, LocalUpdate, awaited!(strings::getdel))
+        .with(Flags::REMOVES).with(Flags::LOOKUP),
+    command("INCRBYFLOAT", 3, First, Add, awaited!(increments::incrbyfloat)),
+    command("MSETNX", -3, Pairs, LocalReplace, awaited!(set::msetnx)),
+    command("APPEND", 3, First, LocalUpdate, awaited!(strings::append))
         .with(Flags::COPIES),
-    level_5("SETRANGE", 4, First, LocalUpdate, awaited!(strings::setrange))
+    command("SETRANGE", 4, First, LocalUpdate, awaited!(strings::setrange))
         .with(Flags::PADS),
     refused("LCS", reasons::COMPUTATIONS),
 ];
@@ -152,12 +153,12 @@ const KEYS: &[CommandSpec] = &[
     command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb))
         .with(Flags::FLUSHES).with(Flags::SWEEPS),
     command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall)).with(Flags::SWEEPS),
-    level_5("RANDOMKEY", 1, Keyless, Read, awaited!(scans::randomkey)),
-    level_5("RENAMENX", 3, Each, LocalUpdate, awaited!(rename::renamenx))
+    command("RANDOMKEY", 1, Keyless, Read, awaited!(scans::randomkey)),
+    command("RENAMENX", 3, Each, LocalUpdate, awaited!(rename::renamenx))
         .with(Flags::COPIES),
-    level_5("COPY", -3, Copied, LocalUpdate, awaited!(rename::copy))
+    command("COPY", -3, Copied, LocalUpdate, awaited!(rename::copy))
         .with(Flags::COPIES),
-    level_5("MOVE", 3, Moved, LocalUpdate, awaited!(rename::move_key))
+    command("MOVE", 3, Moved, LocalUpdate, awaited!(rename::move_key))
         .with(Flags::COPIES),
     refused("DUMP", reasons::ENCODINGS),
     refused("MIGRATE", reasons::ENCODINGS),
@@ -188,11 +189,11 @@ const HASHES: &[CommandSpec] = &[
     command("HSCAN", -3, First, Read, awaited!(scans::scan_parts, Hash)).with(Flags::SCAN)
         .with(Flags::VALUES),
     command("HSETNX", 4, First, LocalUpdate, awaited!(hashes::hsetnx))
-        .only_in_site(reasons::DECISIONS),
+        .with(Flags::LOOKUP).only_in_site(reasons::DECISIONS),
     command("HINCRBY", 4, First, Add, awaited!(increments::hincrby))
         .with(Flags::CARRIES_EXPIRY),
-    level_5("HINCRBYFLOAT", 4, First, Add, awaited!(increments::hincrbyfloat)),
-    level_5("HRANDFIELD", -2, First, Read, Ask(|call| Query::for_sample(call, Hash, Some("WITHVALUES")))),
+    command("HINCRBYFLOAT", 4, First, Add, awaited!(increments::hincrbyfloat)),
+    command("HRANDFIELD", -2, First, Read, Ask(|call| Query::for_sample(call, Hash, Some("WITHVALUES")))),
     refused("HEXPIRE", reasons::LATER),
     refused("HGETDEL", reasons::LATER),
     refused("HGETEX", reasons::LATER),
@@ -225,9 +226,9 @@ const SETS: &[CommandSpec] = &[
         .with(Flags::COPIES).with(Flags::LISTS).only_in_site(reasons::DECISIONS),
     command("SDIFFSTORE", -3, Each, Update, awaited!(sets::store, Combination::Difference))
         .with(Flags::COPIES).with(Flags::LISTS).only_in_site(reasons::DECISIONS),
-    level_5("SINTERCARD", -3, Sources, Combine, awaited!(combinations::sintercard)),
-    level_5("SMOVE", 4, FirstTwo, LocalUpdate, awaited!(sets::smove)),
-    level_5("SPOP", -2, First, LocalUpdate, awaited!(sets::spop))
+    command("SINTERCARD", -3, Sources, Combine, awaited!(combinations::sintercard)),
+    command("SMOVE", 4, FirstTwo, LocalUpdate, awaited!(sets::smove)),
+    command("SPOP", -2, First, LocalUpdate, awaited!(sets::spop))
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS),
 ];
 
@@ -263,91 +264,91 @@ const SORTED_SETS: &[CommandSpec] = &[
     command("ZSCAN", -3, First, Read, awaited!(scans::scan_parts, SortedSet)).with(Flags::SCAN)
         .with(Flags::LISTS).with(Flags::VALUES),
     command("ZINCRBY", 4, First, Add, awaited!(increments::zincrby, ScoreOptions::default())),
-    level_5("ZRANDMEMBER", -2, First, Read, Ask(|call| Query::for_sample(call, SortedSet, Some("WITHSCORES")))),
-    level_5("ZPOPMIN", -2, First, LocalUpdate, awaited!(sorted_sets::pop, false))
+    command("ZRANDMEMBER", -2, First, Read, Ask(|call| Query::for_sample(call, SortedSet, Some("WITHSCORES")))),
+    command("ZPOPMIN", -2, First, LocalUpdate, awaited!(sorted_sets::pop, false))
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
-    level_5("ZPOPMAX", -2, First, LocalUpdate, awaited!(sorted_sets::pop, true))
+    command("ZPOPMAX", -2, First, LocalUpdate, awaited!(sorted_sets::pop, true))
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
-    level_5("ZMPOP", -4, Sources, LocalUpdate, awaited!(sorted_sets::zmpop, false))
+    command("ZMPOP", -4, Sources, LocalUpdate, awaited!(sorted_sets::zmpop, false))
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
-    level_5("ZUNION", -3, Sources, Combine, awaited!(combinations::combine, Combination::Union))
+    command("ZUNION", -3, Sources, Combine, awaited!(combinations::combine, Combination::Union))
         .with(Flags::LISTS),
-    level_5("ZINTER", -3, Sources, Combine, awaited!(combinations::combine, Combination::Intersection))
+    command("ZINTER", -3, Sources, Combine, awaited!(combinations::combine, Combination::Intersection))
         .with(Flags::LISTS),
-    level_5("ZDIFF", -3, Sources, Combine, awaited!(combinations::combine, Combination::Difference))
+    command("ZDIFF", -3, Sources, Combine, awaited!(combinations::combine, Combination::Difference))
         .with(Flags::LISTS),
-    level_5("ZINTERCARD", -3, Sources, Combine, awaited!(combinations::zintercard)),
-    level_5("ZUNIONSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Union))
+    command("ZINTERCARD", -3, Sources, Combine, awaited!(combinations::zintercard)),
+    command("ZUNIONSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Union))
         .with(Flags::COPIES).with(Flags::LISTS),
-    level_5("ZINTERSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Intersection))
+    command("ZINTERSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Intersection))
         .with(Flags::COPIES).with(Flags::LISTS),
-    level_5("ZDIFFSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Difference))
+    command("ZDIFFSTORE", -4, TargetAndSources, LocalUpdate, awaited!(combinations::store, Combination::Difference))
         .with(Flags::COPIES).with(Flags::LISTS),
-    level_5("ZRANGESTORE", -5, FirstTwo, LocalUpdate, awaited!(sorted_sets::store_range))
+    command("ZRANGESTORE", -5, FirstTwo, LocalUpdate, awaited!(sorted_sets::store_range))
         .with(Flags::COPIES).with(Flags::LISTS),
-    level_5("BZPOPMIN", -3, BeforeTimeout, LocalUpdate, awaited!(sorted_sets::blocking_pop, false))
+    command("BZPOPMIN", -3, BeforeTimeout, LocalUpdate, awaited!(sorted_sets::blocking_pop, false))
         .blocking(Pop(Member)).grouped_if(|_, _| false)
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::VALUES),
-    level_5("BZPOPMAX", -3, BeforeTimeout, LocalUpdate, awaited!(sorted_sets::blocking_pop, true))
+    command("BZPOPMAX", -3, BeforeTimeout, LocalUpdate, awaited!(sorted_sets::blocking_pop, true))
         .blocking(Pop(Member)).grouped_if(|_, _| false)
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::VALUES),
-    level_5("BZMPOP", -5, Counted, LocalUpdate, awaited!(sorted_sets::zmpop, true))
+    command("BZMPOP", -5, Counted, LocalUpdate, awaited!(sorted_sets::zmpop, true))
         .blocking(MultiPop(Member)).with(Flags::SWEEPS)
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::VALUES),
 ];
 
 #[rustfmt::skip]
 const LISTS: &[CommandSpec] = &[
-    level_5("LPUSH", -3, First, Update, awaited!(lists::push, Head, false))
+    command("LPUSH", -3, First, Update, awaited!(lists::push, Head, false))
         .with(Flags::ADDS).grouped_if(lists::is_large_push),
-    level_5("RPUSH", -3, First, Update, awaited!(lists::push, Tail, false))
+    command("RPUSH", -3, First, Update, awaited!(lists::push, Tail, false))
         .with(Flags::ADDS).grouped_if(lists::is_large_push),
-    level_5("LPUSHX", -3, First, Update, awaited!(lists::push, Head, true)).grouped_if(lists::is_large_push),
-    level_5("RPUSHX", -3, First, Update, awaited!(lists::push, Tail, true)).grouped_if(lists::is_large_push),
-    level_5("LLEN", 2, First, Read, fact!(KeyFact::Length(List))),
-    level_5("LRANGE", 4, First, Read, Ask(lists::lrange)),
-    level_5("LINDEX", 3, First, Read, awaited!(lists::lindex)),
-    level_5("LPOS", -3, First, Read, awaited!(lists::lpos)),
-    level_5("LSET", 4, First, LocalUpdate, awaited!(lists::lset)),
-    level_5("LINSERT", 5, First, LocalUpdate, awaited!(lists::linsert)),
-    level_5("LREM", 4, First, LocalUpdate, awaited!(lists::lrem))
+    command("LPUSHX", -3, First, Update, awaited!(lists::push, Head, true)).grouped_if(lists::is_large_push),
+    command("RPUSHX", -3, First, Update, awaited!(lists::push, Tail, true)).grouped_if(lists::is_large_push),
+    command("LLEN", 2, First, Read, fact!(KeyFact::Length(List))),
+    command("LRANGE", 4, First, Read, Ask(lists::lrange)),
+    command("LINDEX", 3, First, Read, awaited!(lists::lindex)),
+    command("LPOS", -3, First, Read, awaited!(lists::lpos)),
+    command("LSET", 4, First, LocalUpdate, awaited!(lists::lset)),
+    command("LINSERT", 5, First, LocalUpdate, awaited!(lists::linsert)),
+    command("LREM", 4, First, LocalUpdate, awaited!(lists::lrem))
         .grouped_if(lists::removes_many).with(Flags::REMOVES),
-    level_5("LTRIM", 4, First, LocalUpdate, awaited!(lists::ltrim))
+    command("LTRIM", 4, First, LocalUpdate, awaited!(lists::ltrim))
         .with(Flags::REMOVES).with(Flags::SWEEPS),
-    level_5("LPOP", -2, First, LocalUpdate, awaited!(lists::pop, Head))
+    command("LPOP", -2, First, LocalUpdate, awaited!(lists::pop, Head))
         .grouped_if(pops::has_count).with(Flags::HANDS_OUT).with(Flags::REMOVES),
-    level_5("RPOP", -2, First, LocalUpdate, awaited!(lists::pop, Tail))
+    command("RPOP", -2, First, LocalUpdate, awaited!(lists::pop, Tail))
         .grouped_if(pops::has_count).with(Flags::HANDS_OUT).with(Flags::REMOVES),
-    level_5("LMPOP", -4, Sources, LocalUpdate, awaited!(lists::lmpop, false))
+    command("LMPOP", -4, Sources, LocalUpdate, awaited!(lists::lmpop, false))
         .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::SWEEPS),
-    level_5("LMOVE", 5, FirstTwo, LocalUpdate, awaited!(lists::lmove))
+    command("LMOVE", 5, FirstTwo, LocalUpdate, awaited!(lists::lmove))
         .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::MOVES),
-    level_5("RPOPLPUSH", 3, FirstTwo, LocalUpdate, awaited!(lists::rpoplpush))
+    command("RPOPLPUSH", 3, FirstTwo, LocalUpdate, awaited!(lists::rpoplpush))
         .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::MOVES),
-    level_5("BLPOP", -3, BeforeTimeout, LocalUpdate, awaited!(lists::blocking_pop, Head))
+    command("BLPOP", -3, BeforeTimeout, LocalUpdate, awaited!(lists::blocking_pop, Head))
         .blocking(Pop(Element)).grouped_if(|_, _| false).with(Flags::REMOVES),
-    level_5("BRPOP", -3, BeforeTimeout, LocalUpdate, awaited!(lists::blocking_pop, Tail))
+    command("BRPOP", -3, BeforeTimeout, LocalUpdate, awaited!(lists::blocking_pop, Tail))
         .blocking(Pop(Element)).grouped_if(|_, _| false).with(Flags::REMOVES),
-    level_5("BLMPOP", -5, Counted, LocalUpdate, awaited!(lists::lmpop, true))
+    command("BLMPOP", -5, Counted, LocalUpdate, awaited!(lists::lmpop, true))
         .blocking(MultiPop(Element)).with(Flags::REMOVES).with(Flags::SWEEPS),
-    level_5("BLMOVE", 6, FirstTwo, LocalUpdate, awaited!(lists::lmove))
+    command("BLMOVE", 6, FirstTwo, LocalUpdate, awaited!(lists::lmove))
         .blocking(Blocking::Move).with(Flags::REMOVES).with(Flags::MOVES),
-    level_5("BRPOPLPUSH", 4, FirstTwo, LocalUpdate, awaited!(lists::rpoplpush))
+    command("BRPOPLPUSH", 4, FirstTwo, LocalUpdate, awaited!(lists::rpoplpush))
         .blocking(Blocking::Move).with(Flags::REMOVES).with(Flags::MOVES),
 ];
 
 #[rustfmt::skip]
 const STREAMS: &[CommandSpec] = &[
-    level_5("XADD", -5, First, LocalUpdate, awaited!(streams::xadd))
+    command("XADD", -5, First, LocalUpdate, awaited!(streams::xadd))
         .grouped_if(streams::has_options).with(Flags::HANDS_OUT),
-    level_5("XDEL", -3, First, LocalUpdate, awaited!(streams::xdel))
+    command("XDEL", -3, First, LocalUpdate, awaited!(streams::xdel))
         .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::SWEEPS),
-    level_5("XTRIM", -4, First, LocalUpdate, awaited!(streams::xtrim))
+    command("XTRIM", -4, First, LocalUpdate, awaited!(streams::xtrim))
         .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::SWEEPS),
-    level_5("XLEN", 2, First, Read, fact!(KeyFact::Length(Stream))),
-    level_5("XRANGE", -4, First, Read, awaited!(reading::xrange, false)),
-    level_5("XREVRANGE", -4, First, Read, awaited!(reading::xrange, true)),
-    level_5("XREAD", -4, Streams, Read, awaited!(reading::xread)).blocking(Blocking::Read),
+    command("XLEN", 2, First, Read, fact!(KeyFact::Length(Stream))),
+    command("XRANGE", -4, First, Read, awaited!(reading::xrange, false)),
+    command("XREVRANGE", -4, First, Read, awaited!(reading::xrange, true)),
+    command("XREAD", -4, Streams, Read, awaited!(reading::xread)).blocking(Blocking::Read),
     refused("XACK", reasons::CONSUMER_GROUPS),
     refused("XAUTOCLAIM", reasons::CONSUMER_GROUPS),
     refused("XCLAIM", reasons::CONSUMER_GROUPS),
@@ -360,16 +361,16 @@ const STREAMS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const BITMAPS: &[CommandSpec] = &[
-    level_5("GETBIT", 3, First, Read, awaited!(bitmaps::getbit)),
-    level_5("SETBIT", 4, First, LocalUpdate, awaited!(bitmaps::setbit))
+    command("GETBIT", 3, First, Read, awaited!(bitmaps::getbit)),
+    command("SETBIT", 4, First, LocalUpdate, awaited!(bitmaps::setbit))
         .with(Flags::PADS),
-    level_5("BITCOUNT", -2, First, Read, awaited!(bitmaps::bitcount)),
-    level_5("BITPOS", -3, First, Read, awaited!(bitmaps::bitpos)),
-    level_5("BITOP", -4, FromSecond, LocalUpdate, awaited!(bitmaps::bitop))
+    command("BITCOUNT", -2, First, Read, awaited!(bitmaps::bitcount)),
+    command("BITPOS", -3, First, Read, awaited!(bitmaps::bitpos)),
+    command("BITOP", -4, FromSecond, LocalUpdate, awaited!(bitmaps::bitop))
         .with(Flags::COPIES),
-    level_5("BITFIELD", -2, First, LocalUpdate, awaited!(fields::bitfield, true))
+    command("BITFIELD", -2, First, LocalUpdate, awaited!(fields::bitfield, true))
         .with(Flags::PADS),
-    level_5("BITFIELD_RO", -2, First, Read, awaited!(fields::bitfield, false)),
+    command("BITFIELD_RO", -2, First, Read, awaited!(fields::bitfield, false)),
 ];
 
 #[rustfmt::skip]
@@ -444,7 +445,7 @@ const PUBLISHING: &[CommandSpec] = &[
         .with(Flags::AT_SENTINEL)
         .only_in_site(reasons::CHANNELS)
         .with(Flags::PROBE),
-    level_5("PUBSUB", -2, Keyless, Read, awaited!(survey::pubsub))
+    command("PUBSUB", -2, Keyless, Read, awaited!(survey::pubsub))
         .only_in_site(reasons::CHANNELS).with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::SERVED, &["CHANNELS", "NUMSUB", "NUMPAT"])]),
     refused("SPUBLISH", reasons::OTHER_CHANNELS),

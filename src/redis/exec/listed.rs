@@ -3,7 +3,7 @@
 //!
 //! Only the client's own node sees all of that client's commands. That node informs the node that
 //! runs the DEL by a suffix of the command's name: `DEL@0,2` means that the first and third key
-//! were listed. The suffix requires feature level 5.
+//! were listed.
 
 use tokio::time::Instant;
 

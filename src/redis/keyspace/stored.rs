@@ -32,8 +32,8 @@ pub(crate) fn string(value: &Value) -> CommandResult<Cow<'_, [u8]>> {
     })
 }
 
-/// Encodes a Redis string in the stored format of feature level 4. Fails if the string's JSON form
-/// exceeds `limit` bytes, because an export of the string could then not be imported.
+/// Encodes a Redis string in its stored format. Fails if the string's JSON form exceeds `limit`
+/// bytes, because an export of the string could then not be imported.
 pub(crate) async fn encode_string(
     bytes: &[u8],
     has_deadline: bool,

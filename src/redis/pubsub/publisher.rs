@@ -142,8 +142,7 @@ impl Publisher {
         totals
     }
 
-    /// Returns the number of subscriptions to `channel` at the site's other nodes. Those nodes must
-    /// speak at least version 12 of the peer protocol.
+    /// Returns the number of subscriptions to `channel` at the site's other nodes.
     pub(crate) async fn count_elsewhere(&self, channel: &[u8]) -> usize {
         let counts = self.ask_site(channel, &[]).await;
         counts.into_iter().fold(0, usize::saturating_add)

@@ -78,8 +78,8 @@ fn receive(
     room: &mut WaiterTable,
     blocked: &Blocked,
 ) {
-    // Releases before 0.7.0 register each key of a blocked command separately, so the key's hash is
-    // part of the waiter's ID.
+    // `Wait` registers each key of a blocked command separately, so the key's hash is part of the
+    // waiter's ID.
     let single = |ticket, key: &Key| ((node, ticket), key_hash(key.as_bytes()));
     match message {
         WaiterMessage::Wake(ticket) => blocked.wake(ticket),

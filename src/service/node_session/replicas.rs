@@ -2,8 +2,8 @@
 //! graceful shutdown.
 //!
 //! Each owner gets an empty read that depends on the writes. An owner that serves the read has the
-//! writes. This method works for the writes of any shard, across reshards and with earlier
-//! releases. It never counts an owner that has died.
+//! writes. This method works for the writes of any shard, and across reshards. It never counts an
+//! owner that has died.
 
 use std::time::Duration;
 

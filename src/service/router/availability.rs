@@ -2,7 +2,7 @@
 //!
 //! The node that receives the request removes the dependencies that the request may skip from the
 //! request's metadata, and adds them back to the response's metadata. The owners see an ordinary
-//! request, so they may run an earlier release.
+//! request.
 
 use super::Router;
 use crate::core::metadata::waiver::Waiver;

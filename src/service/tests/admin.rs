@@ -3,7 +3,6 @@
 use super::*;
 use crate::service::ServiceError;
 use crate::service::operator::admin::{add_to_shard, reshard};
-use crate::service::operator::dismissal::{MemberOutcome, dismiss_at};
 
 #[actix_rt::test]
 async fn a_reshard_hears_from_all_nodes_first_and_then_waits_for_its_map() {
@@ -58,14 +57,4 @@ async fn adding_a_node_to_a_shard_is_repeated_until_the_active_map_contains_it()
         node.actors().conditions,
         [ClusterCondition::MapActive(id); 3]
     );
-}
-
-#[actix_rt::test]
-async fn a_dismissal_does_not_call_a_member_of_an_earlier_release() {
-    let node = Fixture::new();
-    let mut topology = Topology::clone(&node.handle().topology());
-    topology.versions.insert(address(2), 10);
-    node.actors().topology.set(topology);
-    let outcome = dismiss_at(node.handle(), &*node.peers, address(2)).await;
-    assert_eq!(outcome, MemberOutcome::Outdated);
 }

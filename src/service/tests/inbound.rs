@@ -13,15 +13,16 @@ async fn receive_in(node: &Fixture, version: u8, operation: ForwardedOperation) 
         map: first_map().id(),
         operation,
     };
-    let payload = wire::encode_in(version, &request);
-    let packet = EnvelopeIdentity::new(None, address(2)).seal(address(1), &payload);
-    assert_eq!(packet[0], version);
+    let mut payload = wire::encode(&request);
+    payload[0] = version;
+    let mut packet = EnvelopeIdentity::new(None, address(2)).seal(address(1), &payload);
+    packet[0] = version;
     let response = peer::handle_call(node.handle(), Call::Forward, &packet).await;
     response.unwrap().concat()
 }
 
 pub(super) async fn receive(node: &Fixture, request: KvsRequest) -> ForwardResponse {
-    wire::decode(&receive_in(node, 7, ForwardedOperation::Kvs(request)).await).unwrap()
+    wire::decode(&receive_in(node, wire::PROTOCOL, ForwardedOperation::Kvs(request)).await).unwrap()
 }
 
 #[actix_rt::test]
@@ -76,15 +77,10 @@ async fn a_node_that_is_starting_or_has_stopped_executes_nothing() {
 }
 
 #[actix_rt::test]
-async fn a_response_has_the_version_of_its_request() {
+async fn a_call_that_release_0_7_0_makes_without_a_link_is_answered() {
     let node = Fixture::new();
-    for version in [7, 8] {
-        let response = receive_in(&node, version, ForwardedOperation::Kvs(get(REMOTE))).await;
-        assert_eq!(
-            response,
-            wire::encode_in(version, &ForwardResponse::NotOwner)
-        );
-    }
+    let response = receive_in(&node, 7, ForwardedOperation::Kvs(get(REMOTE))).await;
+    assert_eq!(response, wire::encode(&ForwardResponse::NotOwner));
 }
 
 #[actix_rt::test]

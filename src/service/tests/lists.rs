@@ -4,8 +4,8 @@ use super::*;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::snapshot::{PartContents, Snapshot};
 use crate::core::store::{KeyOrder, ListQuery, PartEntry};
-use crate::core::testing::{increment, write_after};
-use crate::core::wire::forward::{ForwardedOperation, ListPage, Part, PartKind};
+use crate::core::testing::write_after;
+use crate::core::wire::forward::{Part, PartKind};
 use crate::service::{RequestContext, ServiceError};
 
 fn keys(names: &[&str]) -> Vec<Key> {
@@ -25,15 +25,6 @@ fn observed(n: u16) -> Metadata {
     let mut metadata = Metadata::default();
     metadata.observe(&write_after(n, 5, &[]).version);
     metadata
-}
-
-fn page(names: &[&str], metadata: Metadata) -> ListPage {
-    ListPage {
-        keys: keys(names),
-        values: values(names),
-        metadata,
-        ..ListPage::default()
-    }
 }
 
 /// Returns a part that has observed the write of node `n`, and covers those of nodes 1 and 2.
@@ -92,8 +83,12 @@ async fn read(
     Ok(node.router.list(&query, order, &context).await?.response)
 }
 
-pub(super) async fn list(node: &Fixture, wait_ms: Option<u64>) -> Result<ListPage, ServiceError> {
-    Ok(read(node, KeyOrder::Ascending, wait_ms).await?.into())
+pub(super) async fn list(node: &Fixture, wait_ms: Option<u64>) -> Result<Snapshot, ServiceError> {
+    read(node, KeyOrder::Ascending, wait_ms).await
+}
+
+fn keys_in(page: &Snapshot) -> Vec<Key> {
+    page.entries.iter().map(|it| it.key.clone()).collect()
 }
 
 #[actix_rt::test]
@@ -103,10 +98,9 @@ async fn a_list_merges_the_keys_values_and_metadata_of_all_shards() {
     node.peers_will([Ok(remote_page(&["a", "c"]))]);
     let page = list(&node, None).await.unwrap();
     let expected = ["a", "b", "c"];
-    assert_eq!(
-        (page.keys, page.values),
-        (keys(&expected), values(&expected))
-    );
+    assert_eq!(keys_in(&page), keys(&expected));
+    let listed = page.entries.iter().filter_map(|it| it.value.clone());
+    assert_eq!(listed.collect::<Vec<_>>(), values(&expected));
     assert_eq!(page.after, Key::new("c"));
     assert_eq!(page.metadata.deps.clock.len(), 2);
     assert_eq!(node.take_receivers(), [2]);
@@ -135,7 +129,7 @@ async fn a_list_retries_a_shard_without_a_serving_owner_only_if_the_client_waits
     node.peers_will([Ok(remote_page(&["a"]))]);
     assert_eq!(list(&node, None).await, Err(ServiceError::NoOwnerAvailable));
     assert_eq!(
-        list(&node, Some(1_000)).await.unwrap().keys,
+        keys_in(&list(&node, Some(1_000)).await.unwrap()),
         keys(&["a", "b"])
     );
 }
@@ -149,7 +143,7 @@ async fn a_list_starts_again_when_the_shard_count_changes() {
         .extend([moved, local_page(&["a", "b"])]);
     node.peers_will([Ok(remote_page(&["stale"]))]);
     let page = with_event(list(&node, None), || node.actors().set_map(next_map(1))).await;
-    assert_eq!(page.unwrap().keys, keys(&["a", "b"]));
+    assert_eq!(keys_in(&page.unwrap()), keys(&["a", "b"]));
 }
 
 #[actix_rt::test]
@@ -185,29 +179,4 @@ async fn a_cause_that_no_owner_has_leaves_a_list_its_first_round_and_fails_a_bat
         error,
         ServiceError::Refused(ClientRefusal::UnmetDependencies { .. })
     ));
-}
-
-#[actix_rt::test]
-async fn owners_without_snapshots_serve_a_list_and_are_named_for_anything_else() {
-    let node = Fixture::new();
-    let outdated = [2, 4, 6].map(address);
-    let versions = outdated.map(|it| (it, wire::PROTOCOL)).into();
-    let topology = Topology {
-        versions,
-        ..Topology::clone(&node.handle().topology())
-    };
-    node.actors().topology.set(topology);
-    node.actors()
-        .outcomes
-        .extend([local_page(&["b"]), local_page(&["b"])]);
-    node.peers_will([Ok(ForwardResponse::Listed(page(&["a"], observed(2))))]);
-    let page = read(&node, KeyOrder::Ascending, None).await.unwrap();
-    assert_eq!((page.entries.len(), page.is_consistent), (2, false));
-    let calls = node.peers.calls.take();
-    assert!(matches!(&calls[..], [(_, it)] if matches!(it.operation, ForwardedOperation::List(_))));
-    let error = read(&node, KeyOrder::Descending, None).await.unwrap_err();
-    assert_eq!(error, ServiceError::OutdatedOwners(outdated.into()));
-    let patch = KvsOperation::Write(ClientWrite::patch(key_in(ShardId(1)), increment(1)));
-    let request = KvsRequest::new(patch, Metadata::default());
-    assert_eq!(node.router.kvs(request).await, Err(error));
 }

@@ -13,12 +13,13 @@ fn absent() -> ForwardResponse {
 fn last_wait(node: &Fixture) -> Option<Wait> {
     match &node.peers.calls.borrow().last()?.1.operation {
         ForwardedOperation::Kvs(request) => request.wait,
-        ForwardedOperation::List(request) => request.wait,
         ForwardedOperation::OpenFeed(request) => request.wait,
         ForwardedOperation::ReadPart(request) => request.wait,
         ForwardedOperation::WriteRun(run) => run.wait,
         ForwardedOperation::Examine(request) => request.wait,
-        ForwardedOperation::KeyCount(_) | ForwardedOperation::ShrinkCache(..) => None,
+        ForwardedOperation::KeyCount(_)
+        | ForwardedOperation::Retired(_)
+        | ForwardedOperation::ShrinkCache(..) => None,
     }
 }
 

@@ -34,8 +34,8 @@ impl Number<'_> {
             );
         }
         // If a patch has overridden a field of the last PUT, the PUT's number is out of date and is
-        // not used. Below cluster level 4, a Redis SET is stored as such a patch: it changes the
-        // JSON object that wraps the string.
+        // not used. Storage format 4 stores a Redis SET as such a patch: it changes the JSON object
+        // that wraps the string.
         let is_patched = live.parts.hidden().count > 0;
         let value = live
             .version()

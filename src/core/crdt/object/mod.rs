@@ -2,9 +2,9 @@
 //!
 //! As a CRDT, an object is a map of last-writer-wins registers, one for each field.
 //!
-//! From cluster level 4 on, a Redis hash that has no live PUT keeps a separate copy of a field for
-//! each incarnation. With a single copy, a concurrent write to the deleted hash could overwrite the
-//! same field of the recreated hash.
+//! A Redis hash that has no live PUT keeps a separate copy of a field for each incarnation. With a
+//! single copy, a concurrent write to the deleted hash could overwrite the same field of the
+//! recreated hash.
 
 use super::collection::json_text::{close, push_string};
 use super::parts::LiveParts;

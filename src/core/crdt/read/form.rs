@@ -43,7 +43,7 @@ impl KeyCells {
             return None;
         }
         let created = match began.filter(|_| lead.cell_type.is_some()) {
-            // Cells from below level 3 do not record when their incarnation began, so the oldest
+            // Cells from storage format 3 do not record when their incarnation began, so the oldest
             // cell gives the best estimate.
             Some(Timestamp::ZERO) => live.cells().map(|it| it.first_id().timestamp).min(),
             began => began,

@@ -33,7 +33,7 @@ pub enum TakeoverRefusal {
     TakenBy(Zone),
     /// The given connected peer would ignore the take-over, because that peer does not report the
     /// same queues.
-    #[error("{0} runs a release before 0.7.0, or has other queues in its --redis-db")]
+    #[error("{0} has other queues in its --redis-db")]
     OtherRoles(Address),
 }
 

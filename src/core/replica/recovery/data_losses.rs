@@ -4,9 +4,9 @@
 //! that the cluster once had. The report is dropped for the slots in which any member has these
 //! writes. In the other slots, the writes are lost once an owner's watermark has passed them.
 //!
-//! Only a node that keeps running during the loss can detect it. From level 4 on, that node's
-//! checkpoints store the final reports whose writes are known to be lost. Reports that are still
-//! undecided are not persisted.
+//! Only a node that keeps running during the loss can detect it. That node's checkpoints store the
+//! final reports whose writes are known to be lost. Reports that are still undecided are not
+//! persisted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

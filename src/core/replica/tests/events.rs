@@ -30,7 +30,7 @@ fn push(replica: &mut Replica, ms: u64, has_room: bool) -> Result<u64, PushRefus
     };
     match pass(replica, event)[..] {
         [ReplicaEffect::RefusePush(refusal, ())] => {
-            assert!(!replica.slots.has_writes());
+            assert!(replica.slots.iter().all(|it| it.coverage.clock.is_empty()));
             Err(refusal)
         }
         [_, ReplicaEffect::AcknowledgePush(upto, ())] => Ok(upto.ms()),

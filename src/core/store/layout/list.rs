@@ -41,8 +41,7 @@ pub enum KeyOrder {
     /// From the greatest key to the least.
     Descending,
     /// Slot by slot, and ascending within each slot. This follows the keys' layout in memory, but
-    /// examines all keys of the store, whatever the prefix. A node may request this order only once
-    /// the cluster has reached level 4.
+    /// examines all keys of the store, whatever the prefix.
     BySlot,
 }
 

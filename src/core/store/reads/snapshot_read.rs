@@ -76,8 +76,7 @@ pub enum Selection {
     /// One page of a key listing.
     Page(ListQuery, KeyOrder),
     /// These keys in ascending order, each with the answers to its queries in place of its value.
-    /// The read fails if the answers take too much work for the store's thread. A node may send
-    /// this selection only once the cluster has reached level 4.
+    /// The read fails if the answers take too much work for the store's thread.
     Queries(Arc<[(Key, Vec<KeyQuery>)]>),
 }
 

@@ -32,7 +32,8 @@ pub fn is_cache_entry(key: &Key, evictable: &KeyPrefixes) -> bool {
 /// Detects concurrent versions of Redis cache entries, and queues their keys for eviction.
 #[derive(Debug, Default)]
 pub(crate) struct Conflicts {
-    /// The longest round trip to another owner; `None` disables the detection of conflicts. See
+    /// The longest round trip to another owner. `None` until the store's first tick, which starts
+    /// the detection of conflicts. See
     /// [`GarbageBounds::race_ms`](crate::core::store::GarbageBounds::race_ms).
     pub(crate) race_ms: Option<Millis>,
     /// The keys that await their eviction. A key may stay here for a while, because the gate

@@ -1,4 +1,4 @@
-//! The wire formats that protocols 7 to 9 defined for a client's write and its outcome.
+//! The wire formats of a client's write and its outcome.
 //!
 //! Released versions of causet read these formats, so the formats are *frozen*: they never change.
 //! The rest of the node uses other types, which only this module converts, during encoding and
@@ -101,7 +101,7 @@ pub enum FrozenOperation {
     Query(Key, Arc<KeyQuery>),
 }
 
-/// True if a write can be encoded only by the `WithOptions` variants, which protocol 9 added.
+/// True if a write can be encoded only by the `WithOptions` variants.
 fn has_options(change: &Change, options: WriteOptions) -> bool {
     options != WriteOptions::default()
         || !matches!(change, Change::Put(_) | Change::Delete | Change::Patch(_))
@@ -232,7 +232,7 @@ pub enum FrozenOutcome {
         ttl_ms: u64,
     },
     Edited(u32),
-    /// The sum after an addition. Only from protocol 12 on.
+    /// The sum after an addition.
     Added(Decimal),
 }
 
@@ -409,7 +409,7 @@ pub enum FrozenReceipt {
     },
     Edited(WriteId, u32),
     /// The outcome of a dry run, in which the write is checked but not made. Holds the bytes that
-    /// the write would add. Only from protocol 12 on.
+    /// the write would add.
     Judged(u32),
 }
 

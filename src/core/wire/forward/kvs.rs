@@ -99,7 +99,7 @@ pub enum KvsOperation {
         key: Key,
     },
     /// Runs a query on a key, and returns the query's [answer](crate::core::request::Answer)
-    /// instead of the whole value. A node may send this operation only from cluster level 4 on.
+    /// instead of the whole value.
     Query(Key, Arc<KeyQuery>),
     /// Puts, patches or deletes a key.
     Write(ClientWrite),

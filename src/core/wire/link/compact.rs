@@ -1,4 +1,4 @@
-//! The compact encoding of a push (a batch of writes), which is used from protocol 11 on.
+//! The compact encoding of a push (a batch of writes).
 //!
 //! All writes of a push have the same writer, and all cells of a write have the same write ID. This
 //! encoding sends the writer once for each push, and omits the write IDs of cells. That saves much

@@ -20,8 +20,7 @@ pub type RequestId = u64;
 pub struct LinkRequest {
     /// The shard map that the sender used to choose the receiver.
     pub map: MapId,
-    /// The operation, which [never waits](ForwardedOperation::never_waits). Before protocol 11,
-    /// only operations on a single key are allowed.
+    /// The operation, which [never waits](ForwardedOperation::never_waits).
     pub operation: ForwardedOperation,
 }
 
@@ -46,8 +45,8 @@ pub enum ForwardFrame {
     Response(RequestId, Option<Box<ForwardResponse>>),
 }
 
-/// The encoding of a [`ForwardFrame`]. The variant `Operation` exists from protocol 11 on, and
-/// carries the requests that are not for a single key.
+/// The encoding of a [`ForwardFrame`]. The variant `Operation` carries the requests that are not
+/// for a single key.
 #[derive(Serialize, Deserialize)]
 enum FrameShape<K, R, O> {
     Request(RequestId, KeyRequestShape<K>),

@@ -140,7 +140,7 @@ fn a_node_without_shard_settings_adopts_the_map_of_a_peer() {
         node.snapshot().shard_peers.is_empty(),
         "node 1 owns no shard"
     );
-    assert_eq!(activations(&learn_active(&mut node, &map)), []);
+    assert_eq!(activations(&learn_active(&mut node, &map)).len(), 0);
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn of_two_initial_maps_the_larger_id_wins_and_the_conflict_is_logged() {
     let mut node = node(2);
     learn_active(&mut node, &smaller);
     assert_eq!(activations(&learn_active(&mut node, &larger)), [true]);
-    assert_eq!(activations(&learn_active(&mut node, &smaller)), []);
+    assert_eq!(activations(&learn_active(&mut node, &smaller)).len(), 0);
     assert_eq!(node.cluster().active_map(), &larger);
 }
 
