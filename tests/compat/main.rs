@@ -1,18 +1,18 @@
-//! Pins the bytes of the peer protocols that released nodes speak.
+//! Pins the bytes that release 0.7.0 exchanges with its peers.
 //!
-//! A test of a protocol builds messages and compares them with a file of
-//! `tests/fixtures/protocol-N/`, in both directions. A failure means that this build cannot run
-//! beside a released node: change the code, never the file.
+//! A test builds messages and compares them with a file of `tests/fixtures/protocol-13/`, in both
+//! directions. A failure means that this build cannot run beside a released node: change the code,
+//! never the file.
 
+mod calls;
+mod collections;
 mod fixture;
-mod protocol_10;
-mod protocol_11;
-mod protocol_12;
-mod protocol_13;
-mod protocol_7;
-mod protocol_8;
-mod protocol_9;
+mod forwarding;
+mod link;
+mod message_shapes;
+mod relay;
 mod samples;
 mod shape;
+mod status;
 mod stored_losses;
 mod variants;

@@ -1,12 +1,18 @@
 //! The values that several messages contain. Fields of one type have different values, so that
 //! swapping two of them changes the bytes.
 //!
-//! This module and its children have the messages of protocol 7, which later protocols also send.
-//! The fixtures are their encodings, so a sample must keep its value.
+//! The fixtures are the encodings of the samples in this module and its children, so a sample must
+//! keep its value.
 
+pub(crate) mod batches;
 pub(crate) mod calls;
+pub(crate) mod cells;
+pub(crate) mod collections;
+pub(crate) mod examinations;
 pub(crate) mod forwarding;
 pub(crate) mod link;
+pub(crate) mod options;
+pub(crate) mod patches;
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use causet::core::replica::{
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::StoreChanges;
-use causet::core::wire::{Level, ProgressReport, ServingStatus};
+use causet::core::wire::{ProgressReport, ServingStatus};
 use causet::disk::{self, DataDirectory, Disk, PersistBatch, PersistOutcome, RecoveredState};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -73,7 +73,6 @@ async fn persist(disk: &DataDirectory, losses: &LossReports) {
         stable: Arc::default(),
         cluster: Arc::new(cluster),
         merge_marks: MergeMarks::default(),
-        level: Level::Strings,
         losses: Some(losses.clone()),
     };
     let mut changes = StoreChanges::default();

@@ -1,7 +1,8 @@
 //! The requests and responses of all calls except `forward`.
 
+use causet::core::id::writer::WriteId;
 use causet::core::replica::recovery::survey::{AppliedWrites, Members, NodeReport, Survey};
-use causet::core::store::CopiedDeletes;
+use causet::core::store::{CopiedDeletes, Fragment, FragmentQuery, PageRest};
 use causet::core::watch::{
     FeedBatch, FeedCheckpoint, FeedId, FeedPoll, FeedUpdate, KeyChange, KeyState, PollResponse,
     ReaderId,
@@ -11,10 +12,11 @@ use causet::core::wire::{
     RepairPage, RepairPart, RepairQuery, RepairRefusal, RepairRequest, RepairResponse,
     RequestedRange, WriteRequest,
 };
-use causet::core::write::Write;
+use causet::core::write::cell::CellName;
+use causet::core::write::incarnation::Incarnation;
 
-use crate::samples::{self, address, at, envelope_identity};
-use crate::variants::{every_variant, every_variant_before};
+use crate::samples::{self, address, at, cells, envelope_identity, key, patches, write_id};
+use crate::variants::every_variant;
 
 pub(crate) fn rejection() -> Rejection {
     let reached = EnvelopeIdentity::new(Some("staging"), address(2));
@@ -22,16 +24,13 @@ pub(crate) fn rejection() -> Rejection {
     rejection.unwrap().unwrap()
 }
 
-pub(crate) fn write_request() -> WriteRequest {
-    WriteRequest {
-        from: address(3),
-        id: samples::write_id(10),
-    }
-}
-
-pub(crate) fn write_responses() -> Vec<Option<Write>> {
-    let writes = samples::writes().into_iter();
-    writes.map(Some).chain([None]).collect()
+pub(crate) fn write_requests() -> [WriteRequest; 2] {
+    let of_named_host = WriteId {
+        timestamp: at(17),
+        writer: samples::writer(3),
+    };
+    [(address(3), write_id(10)), (address(0), of_named_host)]
+        .map(|(from, id)| WriteRequest { from, id })
 }
 
 pub(crate) fn repair_requests() -> Vec<RepairRequest> {
@@ -39,31 +38,42 @@ pub(crate) fn repair_requests() -> Vec<RepairRequest> {
         slots: samples::slots(),
         clock: samples::vector_clock(),
     };
-    let queries = every_variant_before(
-        [
-            RepairQuery::StableClock {
-                id: range.clock.stable().id(),
-                skip: 500,
-            },
-            RepairQuery::Writes {
-                ranges: vec![range],
-                full: true,
-            },
-        ],
-        &["PagedWrites", "Fragment", "PagedCells"],
-    );
-    let requests = queries.flat_map(|query| {
-        [None, Some(262_144)].map(|page_bytes| RepairRequest {
-            from: samples::identity(2),
-            number: 400,
-            page_bytes,
-            query: query.clone(),
+    let request = |number, page_bytes, query| RepairRequest {
+        from: samples::identity(2),
+        number,
+        page_bytes,
+        query,
+    };
+    let stable_clock = RepairQuery::StableClock {
+        id: range.clock.stable().id(),
+        skip: 500,
+    };
+    let names = [
+        CellName::Field("a".into()),
+        CellName::Member("b".into()),
+        CellName::Increment("c".into()),
+        CellName::Total(write_id(141)),
+        CellName::TtlOverride(Incarnation::begun_by(write_id(142))),
+    ];
+    let starts = names.map(Some).into_iter().chain([None]);
+    let fragments = starts.map(|after| {
+        RepairQuery::Fragment(FragmentQuery {
+            id: 9_010,
+            key: key(),
+            after,
         })
     });
-    requests.collect()
+    let cells = RepairQuery::PagedCells {
+        ranges: vec![range],
+        full: true,
+    };
+    let mut requests =
+        Vec::from([None, Some(262_144)].map(|it| request(400, it, stable_clock.clone())));
+    requests.extend(fragments.chain([cells]).map(|it| request(410, None, it)));
+    requests
 }
 
-pub(crate) fn repair_page() -> RepairPage {
+fn repair_page() -> RepairPage {
     RepairPage {
         parts: vec![RepairPart {
             range_state: samples::range_state(),
@@ -89,7 +99,25 @@ pub(crate) fn repair_responses() -> Vec<RepairResponse> {
         RepairResponse::Clock(samples::clock()),
     ];
     responses.extend(refusals.map(RepairResponse::Refused));
-    every_variant_before(responses, &["OpenPage", "Fragment"]).collect()
+    let rest = PageRest {
+        id: 9_010,
+        keys: vec![key()],
+    };
+    let fragment = |write, upto| RepairResponse::Fragment(Some(Fragment { write, upto }));
+    responses.extend([
+        RepairResponse::Page(RepairPage {
+            writes: vec![patches::write_with_cells()],
+            ..repair_page()
+        }),
+        RepairResponse::OpenPage(repair_page(), rest),
+        fragment(
+            Some(cells::write_with_incarnations()),
+            Some(CellName::Member("red".into())),
+        ),
+        fragment(None, None),
+        RepairResponse::Fragment(None),
+    ]);
+    every_variant(responses).collect()
 }
 
 pub(crate) fn feed_polls() -> Vec<FeedPoll> {
@@ -152,6 +180,5 @@ pub(crate) fn export_report() -> NodeReport {
 pub(crate) fn survey() -> Survey {
     let mut survey = Survey::new(envelope_identity(0), Members::default());
     survey.record(address(1), &export_report());
-    survey.record_outdated(address(3));
     survey
 }

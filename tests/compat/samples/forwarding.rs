@@ -1,6 +1,6 @@
 //! The requests and responses of the call `forward`.
 
-use causet::core::id::{Key, ShardId};
+use causet::core::id::ShardId;
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::ListQuery;
 use causet::core::watch::{Cursor, FeedId, WatchQuery};
@@ -9,11 +9,11 @@ use causet::core::wire::forward::frozen::{
 };
 use causet::core::wire::forward::{
     FeedOpening, FeedRequest, ForwardRequest, ForwardResponse, ForwardedOperation, InvalidRequest,
-    KvsMethod, KvsRequest, KvsResponse, ListPage, ListRequest, LossReport, OwnerError, StoredValue,
-    Wait, WriteConcern,
+    KvsMethod, KvsRequest, KvsResponse, LossReport, OwnerError, StoredValue, Wait, WriteConcern,
 };
+use causet::core::write::Value;
 
-use crate::samples::{self, address, at, key, metadata, value};
+use crate::samples::{self, address, at, batches, key, metadata, patches, value};
 use crate::variants::{every_variant, every_variant_before};
 
 pub(crate) fn kvs_requests() -> impl Iterator<Item = KvsRequest> {
@@ -49,8 +49,23 @@ pub(crate) fn kvs_requests() -> impl Iterator<Item = KvsRequest> {
     plain.chain(conditional.map(KvsRequest::from))
 }
 
+/// Returns a request for each patch, and one for each defect.
+pub(crate) fn more_kvs_requests() -> impl Iterator<Item = KvsRequest> {
+    let patches = patches::patches().map(|patch| FrozenOperation::Patch {
+        key: key(),
+        ttl_ms: patch.is_increment().then_some(60_003),
+        patch,
+    });
+    let invalid = defects().map(|error| FrozenOperation::Invalid {
+        key: Some(key()),
+        method: KvsMethod::Put,
+        error,
+    });
+    patches.chain(invalid).map(plain_request)
+}
+
 /// Returns a request without a condition or a wait.
-pub(crate) fn plain_request(operation: FrozenOperation) -> KvsRequest {
+fn plain_request(operation: FrozenOperation) -> KvsRequest {
     KvsRequest::from(FrozenRequest {
         operation,
         metadata: metadata(),
@@ -77,13 +92,7 @@ pub(crate) fn request(operation: ForwardedOperation) -> ForwardRequest {
     }
 }
 
-pub(crate) fn requests() -> Vec<ForwardRequest> {
-    let list = ListRequest {
-        shard_range: samples::shard_range(),
-        query: list_query(),
-        metadata: metadata(),
-        wait: Some(Wait::Short(900)),
-    };
+pub(crate) fn operations() -> Vec<ForwardedOperation> {
     let feed = FeedRequest {
         shard_range: samples::shard_range(),
         query: WatchQuery {
@@ -100,14 +109,13 @@ pub(crate) fn requests() -> Vec<ForwardRequest> {
     };
     let operations = kvs_requests().map(ForwardedOperation::Kvs).chain([
         ForwardedOperation::KeyCount(ShardId(200)),
-        ForwardedOperation::List(list),
         ForwardedOperation::OpenFeed(feed),
     ]);
-    let operations = every_variant_before(
-        operations,
-        &["ReadPart", "WriteRun", "Examine", "ShrinkCache"],
-    );
-    operations.map(request).collect()
+    let operations = operations
+        .chain(more_kvs_requests().map(ForwardedOperation::Kvs))
+        .chain(batches::part_requests().map(ForwardedOperation::ReadPart))
+        .chain(batches::write_runs().map(ForwardedOperation::WriteRun));
+    every_variant_before(operations, &["Examine", "ShrinkCache"]).collect()
 }
 
 pub(crate) fn losses() -> LossReport {
@@ -159,7 +167,30 @@ pub(crate) fn response(outcome: FrozenOutcome) -> KvsResponse {
     })
 }
 
-pub(crate) fn defects() -> impl Iterator<Item = InvalidRequest> {
+fn patch_responses() -> impl Iterator<Item = KvsResponse> {
+    let counter = StoredValue {
+        value: Value::new("-42").unwrap(),
+        ttl_ms: Some(59_001),
+    };
+    let mut outcomes = vec![
+        FrozenOutcome::Patched {
+            is_created: false,
+            counter: Some(counter),
+        },
+        FrozenOutcome::Patched {
+            is_created: true,
+            counter: None,
+        },
+    ];
+    outcomes.extend(patches::ERRORS.map(FrozenOutcome::Rejected));
+    outcomes.into_iter().map(response).map(|it| KvsResponse {
+        shard: it.outcome.is_write().then_some(ShardId(1)),
+        replicas: it.outcome.is_write().then_some(203),
+        ..it
+    })
+}
+
+fn defects() -> impl Iterator<Item = InvalidRequest> {
     let detail = || "detail".to_owned();
     every_variant([
         InvalidRequest::UnreadableBody(detail()),
@@ -191,17 +222,8 @@ fn owner_errors() -> impl Iterator<Item = OwnerError> {
 }
 
 pub(crate) fn responses() -> Vec<ForwardResponse> {
-    let page = ListPage {
-        keys: vec![key()],
-        values: vec![value()],
-        after: Key::new("user/9"),
-        metadata: metadata(),
-        lost: losses(),
-    };
     let mut responses = vec![
         ForwardResponse::KeyCount(1_200),
-        ForwardResponse::Listed(page),
-        ForwardResponse::Listed(ListPage::default()),
         ForwardResponse::NotServing,
         ForwardResponse::NotOwner,
         ForwardResponse::OtherMap(ShardMap::unsharded()),
@@ -214,5 +236,13 @@ pub(crate) fn responses() -> Vec<ForwardResponse> {
     responses.extend(every_variant(openings).map(ForwardResponse::Feed));
     responses.extend(kvs_responses().map(ForwardResponse::Kvs));
     responses.extend(owner_errors().map(ForwardResponse::Failed));
-    every_variant_before(responses, &["Part", "Run", "Examined", "Shrinking"]).collect()
+    responses.extend(patch_responses().map(ForwardResponse::Kvs));
+    let errors = [
+        OwnerError::ValuesTooLarge(8_000_001),
+        OwnerError::LevelBlocked(vec![address(1), address(3)]),
+    ];
+    responses.extend(errors.map(ForwardResponse::Failed));
+    responses.extend(batches::parts().map(Box::new).map(ForwardResponse::Part));
+    responses.extend(batches::run_responses().map(ForwardResponse::Run));
+    every_variant_before(responses, &["Examined", "Shrinking"]).collect()
 }

@@ -5,15 +5,20 @@ use std::sync::Arc;
 use causet::core::membership::cluster::{ClusterState, ForgetDecision, RemovalMark};
 use causet::core::membership::liveness::LivenessReport;
 use causet::core::sharding::map::ShardMap;
+use causet::core::wire::forward::ForwardedOperation;
 use causet::core::wire::link::{
-    Acknowledgement, ClusterTable, ForwardFrame, Frame, HeartbeatFrame, Hello, VersionRange,
+    Acknowledgement, ClusterTable, ForwardFrame, Frame, HeartbeatFrame, Hello, LinkRequest,
+    VersionRange,
 };
 use causet::core::wire::{
-    ArrivingWrites, Digest, DigestScope, Heartbeat, Level, ProgressReport, PushRefusal,
-    PushResponse, ServingStatus, WriteBatch,
+    ArrivingWrites, Digest, DigestScope, Heartbeat, ProgressReport, PushRefusal, PushResponse,
+    ServingStatus,
 };
 
-use crate::samples::{self, WALL_MS, address, at, envelope_identity, generation, member, writer};
+use crate::fixture;
+use crate::samples::{
+    self, WALL_MS, address, at, envelope_identity, forwarding, generation, member, writer,
+};
 use crate::variants::{every_variant, every_variant_before};
 
 /// Returns a hello and its refusal, between nodes that offer `versions`.
@@ -62,7 +67,6 @@ pub(crate) fn heartbeat(status: ServingStatus) -> Heartbeat {
         expiring_before: at(50),
     };
     Heartbeat {
-        is_founding: false,
         from: samples::identity(0),
         cluster: table().cluster().clone(),
         report: Arc::new(ProgressReport {
@@ -76,7 +80,6 @@ pub(crate) fn heartbeat(status: ServingStatus) -> Heartbeat {
         raw_wall_ms: WALL_MS + 54,
         digest: ready.then_some(Digest { scope, hash: 55 }),
         merge_mark: at(56),
-        level: Level::Plain,
     }
 }
 
@@ -93,6 +96,26 @@ fn acknowledgements() -> impl Iterator<Item = Acknowledgement> {
     })
 }
 
+/// Returns a frame for each request for one key, and for each response, of [`forwarding`].
+fn forward_frames() -> impl Iterator<Item = ForwardFrame> {
+    let ids = || 5_000_000_000..;
+    let requests = ids().zip(forwarding::kvs_requests().chain(forwarding::more_kvs_requests()));
+    let requests = requests.map(|(id, request)| {
+        let map = samples::resharded_map().id();
+        ForwardFrame::Request(
+            id,
+            Box::new(LinkRequest {
+                map,
+                operation: ForwardedOperation::Kvs(request),
+            }),
+        )
+    });
+    let responses = forwarding::responses().into_iter().map(Box::new).map(Some);
+    let response_ids = ids().take(1).chain(ids().skip(3));
+    let responses = response_ids.zip(responses.chain([None]));
+    requests.chain(responses.map(|(id, response)| ForwardFrame::Response(id, response)))
+}
+
 pub(crate) fn frames() -> Vec<Frame> {
     let arriving = ArrivingWrites {
         first: samples::write_id(10),
@@ -103,9 +126,8 @@ pub(crate) fn frames() -> Vec<Frame> {
         echo_us,
         stride: 4,
         queued,
-        progress: table()
-            .encode_heartbeat(&heartbeat(ServingStatus::Serving))
-            .progress,
+        // A heartbeat at level 1, which this build does not encode.
+        progress: fixture::messages("progress-lower-levels").remove(0).into(),
     };
     let frames = [
         Frame::Table(table().bytes().clone()),
@@ -118,24 +140,17 @@ pub(crate) fn frames() -> Vec<Frame> {
             heard: [member(1), member(3)].into(),
             down: [member(2)].into(),
         })),
-        Frame::Push(WriteBatch {
-            writer: writer(0),
-            previous_timestamp: at(9),
-            writes: samples::writes(),
-            continued: Vec::new(),
-        }),
         Frame::LargeWrite(arriving),
         Frame::AcknowledgementRequest,
         Frame::Goodbye,
     ];
     let acknowledgements = acknowledgements().map(Frame::Acknowledgement);
-    let of_version_8 = Frame::Forward(ForwardFrame::Response(1, None));
     let all = frames.into_iter().chain(acknowledgements);
-    let all = every_variant_before(
-        all.chain([of_version_8.clone()]),
-        &["DetachedPush", "Reads", "CompactPush", "Relay", "SpanMarks"],
-    );
-    all.filter(|frame| *frame != of_version_8).collect()
+    every_variant_before(
+        all.chain(forward_frames().map(Frame::Forward)),
+        &["DetachedPush", "Reads", "Push", "Relay", "SpanMarks"],
+    )
+    .collect()
 }
 
 pub(crate) fn cluster_states() -> Vec<Arc<ClusterState>> {
