@@ -139,7 +139,7 @@ pub(crate) fn fetch_repair(peer: u8) -> FetchRepair {
             from: identity(1),
             number: 7,
             page_bytes: None,
-            query: RepairQuery::Writes {
+            query: RepairQuery::PagedCells {
                 ranges: Vec::new(),
                 full: false,
             },

@@ -10,9 +10,9 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::link::session::Announcement;
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::sharding::map::ShardMap;
+use causet::core::wire::Heartbeat;
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::link::{ClusterTable, Frame, FrameDecoder, HeartbeatFrame, Hello};
-use causet::core::wire::{Heartbeat, Level};
 use causet::transport::LinkStream;
 use causet::transport::handshake::OfferedLink;
 use futures::FutureExt;
@@ -109,7 +109,6 @@ pub(crate) fn heartbeat(from: NodeIdentity, wall_ms: u64) -> Heartbeat {
     let members = [member(1), member(2)];
     let map = ShardMap::unsharded();
     Heartbeat {
-        is_founding: false,
         from,
         cluster: Arc::new(ClusterState::new(
             from.member,
@@ -121,7 +120,6 @@ pub(crate) fn heartbeat(from: NodeIdentity, wall_ms: u64) -> Heartbeat {
         raw_wall_ms: wall_ms,
         merge_mark: Timestamp::ZERO,
         digest: None,
-        level: Level::Plain,
     }
 }
 

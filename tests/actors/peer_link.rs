@@ -2,7 +2,6 @@
 
 mod connections;
 mod forwarding;
-mod level;
 mod link_state;
 mod pushes;
 mod relay;
@@ -23,9 +22,7 @@ use causet::core::link::outbox::OutboxLimits;
 use causet::core::membership::cluster::NodeIdentity;
 use causet::core::membership::liveness::Contact;
 use causet::core::wire::envelope::{EnvelopeIdentity, Rejection};
-use causet::core::wire::link::{
-    Acknowledgement, CONFIRMATION, Frame, Hello, LinkRequest, VersionRange,
-};
+use causet::core::wire::link::{Acknowledgement, CONFIRMATION, Frame, Hello, LinkRequest};
 use causet::core::wire::{ForwardResponse, PushRefusal, PushResponse};
 use causet::messages::causality::{
     AcknowledgementRequested, DeliverBatch, PushAcknowledged, RepairFetched,
@@ -131,7 +128,6 @@ impl Fixture {
         let (relay_opened, relays) = tokio::sync::mpsc::unbounded_channel();
         let parts = PeerLinkParts {
             relay_opened,
-            versions: VersionRange::SUPPORTED,
             executor,
             config: CONFIG,
             edges: PeerLinkEdges {
@@ -259,7 +255,7 @@ impl Fixture {
     fn take_pushes(&mut self) -> Vec<Vec<u64>> {
         let frames = self.remote().take_frames().into_iter();
         let times = |frame| match frame {
-            Frame::Push(batch) | Frame::CompactPush(batch) => Some(times_of(&batch.writes)),
+            Frame::Push(batch) => Some(times_of(&batch.writes)),
             _ => None,
         };
         frames.filter_map(times).collect()

@@ -444,7 +444,7 @@ fn an_endless_command_holds_a_handover_for_a_limited_time() {
         peer.take_over().await;
         pass(HANDOVER_MS - 5).await;
         assert!(!rig.has_released());
-        pass(10).await;
+        pass(10 + TICK_MS).await;
         assert!(rig.has_released());
     });
 }

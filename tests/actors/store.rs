@@ -323,7 +323,7 @@ fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
         repair_numbers: Vec::new(),
         co_owners: Arc::default(),
         presumed_expiry: None,
-        race_ms: None,
+        race_ms: 0,
         cache_share: None,
     }
 }

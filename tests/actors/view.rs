@@ -20,7 +20,7 @@ use causet::core::membership::liveness::{Contact, LinkStatus};
 use causet::core::membership::view::{Membership, MembershipConfig, MembershipSnapshot};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
-use causet::core::wire::{Heartbeat, Level};
+use causet::core::wire::Heartbeat;
 use causet::messages::causality::PeerReported;
 use causet::messages::peers::{AnnounceLiveness, LinkChanged, LinksChanged, ProbePeer};
 use causet::messages::view::{
@@ -256,14 +256,12 @@ impl Fixture {
 
 fn heartbeat(from: NodeIdentity, cluster: ClusterState) -> Heartbeat {
     Heartbeat {
-        is_founding: false,
         from,
         cluster: Arc::new(cluster),
         report: report(WALL_MS),
         raw_wall_ms: WALL_MS,
         merge_mark: Timestamp::ZERO,
         digest: None,
-        level: Level::Plain,
     }
 }
 

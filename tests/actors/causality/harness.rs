@@ -26,7 +26,7 @@ use causet::core::roles::KeyRoles;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::forward::Wait;
 use causet::core::wire::{
-    self, Heartbeat, Level, ProgressReport, PushResponse, ServingStatus, WriteBatch,
+    self, Heartbeat, ProgressReport, PushResponse, ServingStatus, WriteBatch,
 };
 use causet::core::write::Write;
 use causet::messages::causality::{
@@ -74,7 +74,6 @@ sum_of_messages! {
 
 /// The actor's configuration in these tests: the default intervals and timeouts, with small queues.
 pub(super) const CONFIG: CausalityConfig = CausalityConfig {
-    may_found: false,
     replica: ReplicaConfig {
         margin_ms: 2_000,
         bootstrap_ms: 500,
@@ -99,7 +98,6 @@ pub(super) const CONFIG: CausalityConfig = CausalityConfig {
     heartbeat_ms: 250,
     disk_backlog_bytes: 16 << 20,
     page_removals_max: 1_000,
-    level: Level::Plain,
 };
 
 /// A wall clock that runs with virtual time and can be set.
@@ -453,7 +451,6 @@ impl Harness {
     /// Returns a heartbeat of peer `n` with this report.
     pub(super) fn heartbeat(&self, n: u8, report: ProgressReport) -> Heartbeat {
         Heartbeat {
-            is_founding: false,
             from: NodeIdentity {
                 member: member(n),
                 generation: self.cluster.generation(member(n)),
@@ -463,7 +460,6 @@ impl Harness {
             merge_mark: Timestamp::ZERO,
             report: Arc::new(report),
             digest: None,
-            level: Level::Plain,
         }
     }
 

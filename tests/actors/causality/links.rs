@@ -44,7 +44,7 @@ fn an_empty_node_waits_for_a_distant_peer_and_then_fills_the_link() {
         assert!(fetches.len() > 1);
         for fetch in fetches {
             assert_eq!(node.status().await, ServingStatus::Starting);
-            let RepairQuery::Writes { ranges, .. } = fetch.request.query.clone() else {
+            let RepairQuery::PagedCells { ranges, .. } = fetch.request.query.clone() else {
                 panic!("expected a query for writes, got {fetch:?}");
             };
             let mut page = node.page(2, &[id(2, 1)], Vec::new());

@@ -3,7 +3,6 @@
 use causet::core::replica::durability::persistence::SyncPolicy;
 use causet::core::replica::{DroppedTombstones, LossReports, LostWriteReport};
 use causet::core::sharding::slots::SlotSet;
-use causet::core::wire::Level;
 use causet::messages::causality::DismissLosses;
 
 use super::fixtures::{START_MS, clock, id, only};
@@ -14,7 +13,7 @@ use crate::support::{in_virtual_time, pass};
 const DAY_MS: u64 = 86_400_000;
 
 /// Starts an actor from a checkpoint with a loss of this age, and with dropped deletes.
-async fn restart(level: Level, age_ms: u64) -> Harness {
+async fn restart(age_ms: u64) -> Harness {
     let with_disk = |checkpoint| Setup {
         sync: Some(SyncPolicy::Always),
         checkpoint,
@@ -27,7 +26,6 @@ async fn restart(level: Level, age_ms: u64) -> Harness {
         clock: clock(&[id(2, 1)]).into(),
         found_wall_ms: START_MS - age_ms,
     };
-    checkpoint.level = level;
     checkpoint.losses = Some(LossReports {
         lost: [lost].into(),
         dropped: DroppedTombstones {
@@ -57,7 +55,7 @@ async fn assert_ended(node: &Harness) {
 #[test]
 fn a_restart_continues_the_reports_with_their_age() {
     in_virtual_time(async {
-        let node = restart(Level::Strings, 90_000).await;
+        let node = restart(90_000).await;
         assert_eq!(age_s(&node), 90);
         assert!(matches!(&node.store.borrow()[0], ToStore::RestoreDropped(it) if it.0.deletes));
         pass(10_000).await;
@@ -66,19 +64,9 @@ fn a_restart_continues_the_reports_with_their_age() {
 }
 
 #[test]
-fn a_checkpoint_below_level_4_has_no_reports() {
-    in_virtual_time(async {
-        let node = restart(Level::Incarnations, 90_000).await;
-        assert_eq!(age_s(&node), 90);
-        let persist = only(take!(node.store, ToStore::Persist));
-        assert_eq!(persist.checkpoint.losses, None);
-    });
-}
-
-#[test]
 fn a_restored_report_ends_three_days_after_the_loss() {
     in_virtual_time(async {
-        let node = restart(Level::Strings, 3 * DAY_MS - 100).await;
+        let node = restart(3 * DAY_MS - 100).await;
         assert!(age_s(&node) > 0);
         node.hear(2, &[]).await;
         node.hear(3, &[]).await;
@@ -90,7 +78,7 @@ fn a_restored_report_ends_three_days_after_the_loss() {
 #[test]
 fn a_clock_that_is_ahead_at_the_start_does_not_erase_a_report() {
     in_virtual_time(async {
-        let node = restart(Level::Strings, 90_000).await;
+        let node = restart(90_000).await;
         for ahead_ms in [4 * DAY_MS, 0] {
             node.wall.set_ahead(ahead_ms);
             pass(CONFIG.heartbeat_ms).await;
@@ -102,7 +90,7 @@ fn a_clock_that_is_ahead_at_the_start_does_not_erase_a_report() {
 #[test]
 fn a_restored_report_ends_when_the_writes_return() {
     in_virtual_time(async {
-        let node = restart(Level::Strings, 90_000).await;
+        let node = restart(90_000).await;
         node.hear(2, &[id(2, 1)]).await;
         pass(CONFIG.heartbeat_ms).await;
         assert_ended(&node).await;
@@ -112,7 +100,7 @@ fn a_restored_report_ends_when_the_writes_return() {
 #[test]
 fn a_dismissal_ends_the_report_and_is_answered_by_the_store() {
     in_virtual_time(async {
-        let node = restart(Level::Strings, 90_000).await;
+        let node = restart(90_000).await;
         let mut done = node.actor.request(|reply| DismissLosses { reply });
         pass(1).await;
         let passed_on = only(take!(node.store, ToStore::DismissLosses));

@@ -82,7 +82,7 @@ fn a_merge_ends_with_a_full_repair_once_the_stable_watermark_has_passed_the_mark
         node.hear_for(4, &[2], &[id(2, 1)]).await;
         let fetch = only(node.fetches());
         let query = &fetch.request.query;
-        assert!(matches!(query, RepairQuery::Writes { full: true, .. }));
+        assert!(matches!(query, RepairQuery::PagedCells { full: true, .. }));
 
         let mut page = node.page(2, &[id(2, 1)], Vec::new());
         page.parts[0].full = true;

@@ -1,24 +1,21 @@
-//! Patches, their turns, and the level that they need.
+//! Patches and their turns.
 
 use std::sync::Arc;
 
 use causet::core::gate::{ClientOutcome, Operation};
 use causet::core::id::timestamp::Timestamp;
-use causet::core::membership::liveness::{Contact, LinkStatus};
 use causet::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
 use causet::core::store::WritePlan;
-use causet::core::wire::Level;
 use causet::core::write::Content;
 use causet::core::write::patch::{Patch, PatchError};
 use causet::core::write::plan::{PatchPlan, RunningTotal};
-use causet::messages::causality::{RaiseLevel, StoreLimitCrossed};
-use causet::messages::peers::LinkChanged;
+use causet::messages::causality::StoreLimitCrossed;
 use causet::messages::store::{CheckWrite, WriteChecked};
 
 use super::eviction::evict;
-use super::fixtures::{address, approved, id, key, only, write};
-use super::harness::{Harness, Setup, ToStore};
-use crate::support::{in_virtual_time, pass};
+use super::fixtures::{approved, id, key, only, write};
+use super::harness::{Harness, ToStore};
+use crate::support::in_virtual_time;
 
 fn patch(patch: Patch) -> ClientWrite {
     ClientWrite::patch(key("k"), patch)
@@ -32,23 +29,6 @@ fn increment() -> Operation {
 }
 
 impl Harness {
-    async fn link_in(&self, n: u8, version: u8) {
-        let status = Some(LinkStatus {
-            contact: Contact::Steady,
-            version: Some(version),
-            ..LinkStatus::default()
-        });
-        let peer = address(n);
-        self.send(LinkChanged { peer, status }).await;
-    }
-
-    async fn upgraded() -> Self {
-        let node = Self::serving().await;
-        node.link_in(2, 8).await;
-        node.link_in(3, 8).await;
-        node
-    }
-
     fn checks(&self) -> Vec<CheckWrite> {
         take!(self.store, ToStore::CheckWrite)
     }
@@ -86,7 +66,7 @@ impl Harness {
 #[test]
 fn patches_of_one_key_take_turns_from_check_to_write() {
     in_virtual_time(async {
-        let node = Harness::upgraded().await;
+        let node = Harness::serving().await;
         let _first = node.submit(increment(), &[]).await;
         let _second = node.submit(increment(), &[]).await;
         assert_eq!(node.metrics.patches_waiting.get(), 1);
@@ -99,7 +79,7 @@ fn patches_of_one_key_take_turns_from_check_to_write() {
 #[test]
 fn increments_share_a_check_only_if_they_waited_when_it_began() {
     in_virtual_time(async {
-        let node = Harness::upgraded().await;
+        let node = Harness::serving().await;
         let mut responses = Vec::new();
         for _ in 0..4 {
             responses.push(node.submit(increment(), &[]).await);
@@ -130,7 +110,7 @@ fn a_patch_that_the_plan_does_not_serve_gets_its_own_check() {
             (patch(Patch::Members(vec![("a".into(), true)])), false),
             (by(1, None), true),
         ] {
-            let node = Harness::upgraded().await;
+            let node = Harness::serving().await;
             let _first = node.submit(increment(), &[]).await;
             let _second = node.submit(increment(), &[]).await;
             let response = node.submit(Operation::Write(third), &[]).await;
@@ -146,7 +126,7 @@ fn a_patch_that_the_plan_does_not_serve_gets_its_own_check() {
 #[test]
 fn a_rejected_or_abandoned_patch_passes_its_turn_on() {
     in_virtual_time(async {
-        let node = Harness::upgraded().await;
+        let node = Harness::serving().await;
         let rejected = node.submit(increment(), &[]).await;
         drop(node.submit(increment(), &[]).await);
         let _last = node.submit(increment(), &[]).await;
@@ -166,7 +146,7 @@ fn a_rejected_or_abandoned_patch_passes_its_turn_on() {
 #[test]
 fn a_new_version_of_the_key_repeats_the_check() {
     in_virtual_time(async {
-        let node = Harness::upgraded().await;
+        let node = Harness::serving().await;
         let _response = node.submit(increment(), &[]).await;
         node.put(&[]).await;
         assert_eq!(node.approve().await, 0);
@@ -178,7 +158,7 @@ fn a_new_version_of_the_key_repeats_the_check() {
 #[test]
 fn an_eviction_of_the_key_repeats_the_check() {
     in_virtual_time(async {
-        let node = Harness::upgraded().await;
+        let node = Harness::serving().await;
         let _response = node.submit(increment(), &[]).await;
         assert_eq!(evict(&node, &["k"]).await.len(), 1);
         assert_eq!([node.approve().await, node.approve().await], [0, 1]);
@@ -189,7 +169,7 @@ fn an_eviction_of_the_key_repeats_the_check() {
 fn a_peers_patch_repeats_only_the_check_of_a_conditional_patch() {
     in_virtual_time(async {
         for (if_unchanged, writes) in [(None, 1), (Some(7), 0)] {
-            let node = Harness::upgraded().await;
+            let node = Harness::serving().await;
             let patch = Patch::Increment {
                 amount: 1,
                 id: None,
@@ -211,7 +191,7 @@ fn a_peers_patch_repeats_only_the_check_of_a_conditional_patch() {
 #[test]
 fn a_full_disk_takes_only_patches_that_remove() {
     in_virtual_time(async {
-        let node = Harness::upgraded().await;
+        let node = Harness::serving().await;
         node.send(StoreLimitCrossed {
             full: true,
             disk_full: true,
@@ -224,50 +204,5 @@ fn a_full_disk_takes_only_patches_that_remove() {
         let removal = patch(Patch::Members(vec![("a".into(), false)]));
         let _response = node.submit(Operation::Write(removal), &[]).await;
         assert_eq!(node.approve().await, 1);
-    });
-}
-
-#[test]
-fn the_first_patch_names_the_members_that_block_the_level_or_raises_it() {
-    in_virtual_time(async {
-        let node = Harness::serving().await;
-        node.link_in(2, 7).await;
-        let blocked = ClientRefusal::LevelBlocked(vec![address(2), address(3)]);
-        assert_eq!(node.refused(increment(), &[]).await, blocked);
-        node.link_in(2, 8).await;
-        node.link_in(3, 8).await;
-        let _response = node.submit(increment(), &[]).await;
-        assert_eq!(node.last_heartbeat().level, Level::Mergeable);
-        assert_eq!(node.metrics.level.get(), 2);
-    });
-}
-
-#[test]
-fn an_operator_raises_the_level_once_all_members_allow_it() {
-    in_virtual_time(async {
-        let node = Harness::serving().await;
-        let level = Level::Mergeable;
-        let raise = async || node.actor.ask(|reply| RaiseLevel { level, reply }).await;
-        node.link_in(2, 8).await;
-        assert_eq!(raise().await, Err(vec![address(3)]));
-        node.link_in(3, 8).await;
-        assert_eq!(
-            [raise().await, raise().await],
-            [Ok(Level::Plain), Ok(level)]
-        );
-    });
-}
-
-#[test]
-fn the_setting_raises_the_level_as_soon_as_all_members_allow_it() {
-    in_virtual_time(async {
-        let mut setup = Setup::of_size(2);
-        setup.config.level = Level::Mergeable;
-        let node = setup.serve().await;
-        pass(500).await;
-        assert_eq!(node.last_heartbeat().level, Level::Plain);
-        node.link_in(2, 8).await;
-        pass(500).await;
-        assert_eq!(node.last_heartbeat().level, Level::Mergeable);
     });
 }

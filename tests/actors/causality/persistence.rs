@@ -7,12 +7,9 @@ use causet::core::id::writer::WriteId;
 use causet::core::replica::durability::persistence::{DiskRoom, SyncPolicy};
 use causet::core::request::ClientRefusal;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::wire::{Level, ProgressReport, PushRefusal, PushResponse, ServingStatus};
+use causet::core::wire::{ProgressReport, PushRefusal, PushResponse, ServingStatus};
 use causet::core::write::{Content, Value};
-use causet::messages::causality::{
-    AcknowledgementRequested, AwaitCondition, ClusterCondition, PersistTick, Persisted, RaiseLevel,
-    ReadStatus,
-};
+use causet::messages::causality::{AcknowledgementRequested, PersistTick, Persisted, ReadStatus};
 use causet::messages::store::Persist;
 
 use super::fixtures::{
@@ -43,7 +40,6 @@ pub(super) async fn tick(node: &Harness) -> Persist {
 fn persisted(report: Arc<ProgressReport>) -> Persisted {
     Persisted {
         report,
-        level: Level::Plain,
         room: DiskRoom::UNLIMITED,
         is_compacting: false,
     }
@@ -51,11 +47,7 @@ fn persisted(report: Arc<ProgressReport>) -> Persisted {
 
 pub(super) async fn complete(node: &Harness, persist: &Persist) {
     let report = persist.checkpoint.report.clone();
-    node.send(Persisted {
-        level: persist.checkpoint.level,
-        ..persisted(report)
-    })
-    .await;
+    node.send(persisted(report)).await;
 }
 
 fn covers(report: &ProgressReport, write: WriteId) -> bool {
@@ -133,34 +125,6 @@ fn a_stream_of_pushes_shares_checkpoints_unless_its_sender_waits() {
         node.push(write(id(4, 1), &[])).await;
         node.send(AcknowledgementRequested).await;
         assert!(covers(&tick(&node).await.checkpoint.report, id(4, 1)));
-    });
-}
-
-#[test]
-fn a_level_is_announced_and_confirmed_only_after_a_checkpoint_has_it() {
-    in_virtual_time(async {
-        let setup = Setup {
-            sync: Some(SyncPolicy::Never),
-            ..Setup::of_size(1)
-        };
-        let node = setup.serve().await;
-        let level = Level::Mergeable;
-        let earlier = only(take!(node.store, ToStore::Persist));
-        let raised = node.actor.ask(|reply| RaiseLevel { level, reply }).await;
-        assert_eq!(raised, Ok(Level::Plain));
-        let condition = ClusterCondition::LevelReached(level);
-        let request = |reply| AwaitCondition { condition, reply };
-        let mut reached = node.actor.request(request);
-
-        complete(&node, &earlier).await;
-        let persist = tick(&node).await;
-        pass(CONFIG.heartbeat_ms).await;
-        assert_eq!(node.last_heartbeat().level, Level::Plain);
-        assert!(reached.try_recv().is_err());
-
-        complete(&node, &persist).await;
-        assert_eq!(node.last_heartbeat().level, level);
-        assert_eq!(reached.try_recv(), Ok(()));
     });
 }
 

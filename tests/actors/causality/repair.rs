@@ -27,7 +27,7 @@ pub(super) fn writes_query(clock: Clock, full: bool) -> RepairQuery {
         slots: SlotSet::all(),
         clock: clock.into(),
     }];
-    RepairQuery::Writes { ranges, full }
+    RepairQuery::PagedCells { ranges, full }
 }
 
 /// Sends the actor a repair request from node 2, and lets the actor handle it.
@@ -272,7 +272,7 @@ fn an_unknown_stable_clock_is_fetched_before_the_writes() {
         node.end_repair(&fetch, Ok(Some(RepairResponse::Clock(entries))))
             .await;
         let query = only(node.fetches()).request.query;
-        assert!(matches!(query, RepairQuery::Writes { .. }), "{query:?}");
+        assert!(matches!(query, RepairQuery::PagedCells { .. }), "{query:?}");
         assert!(node.store.borrow().is_empty());
     });
 }
@@ -341,7 +341,7 @@ fn a_full_page_that_could_empty_a_large_store_is_applied_in_parts() {
         node.answer_repair(&fetch, page).await;
         let page = only(take!(node.store, ToStore::ApplyPage)).page;
         assert_eq!(page.parts[0].range_state.slots, SlotSet::between(0, 4_095));
-        let RepairQuery::Writes { ranges, .. } = only(node.fetches()).request.query else {
+        let RepairQuery::PagedCells { ranges, .. } = only(node.fetches()).request.query else {
             panic!("expected a request for writes");
         };
         assert_eq!(only(ranges).slots, SlotSet::between(4_096, 16_383));

@@ -143,7 +143,7 @@ fn a_replica_copies_the_slots_that_it_gains_while_it_keeps_serving() {
         report.range_states[0].slots = old_slots.clone();
         node.receive(&node.heartbeat(2, report)).await;
         let fetch = only(node.fetches());
-        let RepairQuery::Writes { ranges, .. } = fetch.request.query.clone() else {
+        let RepairQuery::PagedCells { ranges, .. } = fetch.request.query.clone() else {
             panic!("expected a query for writes, got {fetch:?}");
         };
         assert_eq!(only(ranges).slots, old_slots);

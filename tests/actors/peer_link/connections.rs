@@ -114,15 +114,16 @@ fn the_dial_of_the_lower_address_wins_a_race() {
 #[test]
 fn a_peer_without_a_common_version_is_incompatible_until_it_is_upgraded() {
     in_virtual_time(async {
-        let mut link = Fixture::dialling().await;
-        let mut later = hello(identity(2));
-        later.versions.oldest = 200;
-        later.versions.latest = 201;
-        assert!(link.answer_with(&later.encode()).await.is_closed());
-        assert!(link.metrics.to_text().contains("causet_peer_incompatible{"));
-        link.interrupt(250).await;
-        assert_eq!(link.contacts(), [Contact::Incompatible, Contact::Steady]);
-        assert!(!link.metrics.to_text().contains("causet_peer_incompatible{"));
+        for (oldest, latest) in [(7, 12), (200, 201)] {
+            let mut link = Fixture::dialling().await;
+            let mut other = hello(identity(2));
+            other.versions = VersionRange { oldest, latest };
+            assert!(link.answer_with(&other.encode()).await.is_closed());
+            assert!(link.metrics.to_text().contains("causet_peer_incompatible{"));
+            link.interrupt(250).await;
+            assert_eq!(link.contacts(), [Contact::Incompatible, Contact::Steady]);
+            assert!(!link.metrics.to_text().contains("causet_peer_incompatible{"));
+        }
     });
 }
 

@@ -1,12 +1,11 @@
 //! Clients' requests on the link, in both directions.
 
 use causet::core::wire::link::{ForwardFrame, RequestId};
-use causet::messages::peers::{AcceptLink, ForwardOnLink, SayGoodbye};
+use causet::messages::peers::{ForwardOnLink, SayGoodbye};
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
 use crate::builders::link_request;
-use crate::fake_link::offer;
 use crate::support::in_virtual_time;
 
 fn request(id: RequestId) -> Frame {
@@ -57,29 +56,6 @@ fn a_request_becomes_a_call_unless_the_link_to_a_member_is_steady() {
         assert_eq!(Fixture::dialling().await.forward(0).await, Ok(None));
         let settling = Fixture::healed_after(2_000).await;
         assert_eq!(settling.forward(0).await, Ok(None));
-    });
-}
-
-#[test]
-fn each_connection_keeps_the_version_of_its_own_handshake() {
-    in_virtual_time(async {
-        let mut link = Fixture::dialling().await;
-        let old = Hello {
-            versions: VersionRange::OLDEST,
-            ..hello(identity(2))
-        };
-        link.answer_dial_with(old).await;
-        assert_eq!(link.contacts().last(), Some(&Contact::Steady));
-        assert_eq!(link.forward(0).await, Ok(None));
-
-        let (offered, mut upgraded) = offer(identity(2)).await;
-        link.actor.tell(AcceptLink { offered });
-        upgraded.read_hello().await;
-        upgraded.send_bytes(&[CONFIRMATION]).await;
-        pass(1).await;
-        let _pending = link.forward(0);
-        pass(1).await;
-        assert_eq!(upgraded.take_frames().last(), Some(&request(1)));
     });
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use causet::core::membership::liveness::LivenessReport;
-use causet::core::wire::detached::SharedCompression;
-use causet::core::wire::link::{Acknowledgement, Frame, Hello, PUSH_MAX_BYTES, VersionRange};
+use causet::core::wire::detached::{DetachedWrite, SharedCompression};
+use causet::core::wire::link::{Acknowledgement, Frame, PUSH_MAX_BYTES};
 use causet::core::wire::{ArrivingWrites, PushRefusal, PushResponse, WriteBatch, WriteRequest};
 use causet::core::write::{Content, Value, Write};
 use causet::messages::peers::{ExpeditePushes, PushSpan, ReadLargeWrite, ShareReads};
@@ -12,7 +12,6 @@ use causet::transport::Call;
 
 use super::{Fixture, PEER};
 use crate::builders::{address, at, batch_from, identity, push_write, times_of, write_by, writer};
-use crate::fake_link::hello;
 use crate::support::{in_virtual_time, pass};
 
 impl Fixture {
@@ -226,7 +225,7 @@ fn an_announced_write_is_fetched_and_delivered_before_the_writes_behind_it() {
         let from = address(1);
         let id = announced.first;
         assert_eq!(call.decode::<WriteRequest>(), WriteRequest { from, id });
-        call.respond(&Some(large_write(2, 1)));
+        call.respond(&Some(DetachedWrite::of(&large_write(2, 1), None)));
         pass(1).await;
         assert_eq!(
             (link.delivered_times(), link.take_delayed()),
@@ -263,14 +262,9 @@ fn the_end_of_the_connection_ends_the_fetch_and_the_delay() {
 }
 
 /// Returns the frames in which a peer gets a value of 9 kB and some reads.
-async fn frames_for(latest: u8, zone: Option<&str>) -> Vec<Frame> {
+async fn frames_for(zone: Option<&str>) -> Vec<Frame> {
     let mut link = Fixture::dialling().await;
-    let versions = VersionRange { oldest: 7, latest };
-    link.answer_dial_with(Hello {
-        versions,
-        ..hello(identity(2))
-    })
-    .await;
+    link.answer_dial(identity(2)).await;
     let zone = zone.map(|it| it.parse().unwrap());
     link.send(Frame::Liveness(Arc::new(LivenessReport {
         zone,
@@ -296,15 +290,10 @@ async fn frames_for(latest: u8, zone: Option<&str>) -> Vec<Frame> {
 }
 
 #[test]
-fn a_value_is_compressed_only_for_another_zone_and_an_older_peer_gets_no_new_frame() {
+fn a_value_is_compressed_only_for_another_zone() {
     in_virtual_time(async {
-        assert!(matches!(
-            frames_for(9, Some("west")).await[..],
-            [Frame::Push(_)]
-        ));
         for (zone, expected) in [(None, None), (Some("west"), Some(9_000))] {
-            let [Frame::Reads(_), Frame::DetachedPush(batch)] = &frames_for(10, zone).await[..]
-            else {
+            let [Frame::Reads(_), Frame::DetachedPush(batch)] = &frames_for(zone).await[..] else {
                 panic!("other frames for {zone:?}");
             };
             assert_eq!(batch.writes[0].values[0].inflated_length, expected);

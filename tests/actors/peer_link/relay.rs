@@ -1,12 +1,11 @@
 //! The frames of the Redis port.
 
-use causet::core::wire::link::{Frame, Hello, VersionRange};
+use causet::core::wire::link::Frame;
 use causet::core::wire::relay::RelayFrame;
 
 use super::Fixture;
 use crate::builders::identity;
-use crate::fake_link::hello;
-use crate::support::{in_virtual_time, pass};
+use crate::support::in_virtual_time;
 
 #[test]
 fn each_connection_has_its_own_channels_which_work_while_the_link_settles() {
@@ -24,27 +23,6 @@ fn each_connection_has_its_own_channels_which_work_while_the_link_settles() {
             [Frame::Relay(RelayFrame::Busy(1))]
         );
         assert_eq!(present.incoming.try_recv(), Ok(RelayFrame::Busy(2)));
-    });
-}
-
-#[test]
-fn an_earlier_release_gets_no_frame() {
-    in_virtual_time(async {
-        let mut link = Fixture::dialling().await;
-        let versions = VersionRange {
-            oldest: 7,
-            latest: 10,
-        };
-        link.answer_dial_with(Hello {
-            versions,
-            ..hello(identity(2))
-        })
-        .await;
-        link.remote().take_frames();
-        let opened = link.relays.try_recv().unwrap();
-        opened.outgoing.try_send(RelayFrame::Busy(1)).unwrap();
-        pass(1).await;
-        assert_eq!(link.remote().take_frames(), []);
     });
 }
 

@@ -35,24 +35,6 @@ impl Fixture {
         (link, call)
     }
 
-    /// Returns a steady link on which a long outage has ended the last repair.
-    async fn after_interrupted_repair() -> Self {
-        let mut link = Self::steady().await;
-        let _pending = link.begin_repair().await;
-        link.interrupt(1_250).await;
-        assert!(link.repair_result().await.is_err());
-        link.run(2_600).await;
-        link
-    }
-
-    /// Lets `ms` pass, with heartbeats to send but none from the peer.
-    async fn run_in_silence(&self, ms: u64) {
-        for _ in 0..ms / 250 {
-            pass(249).await;
-            self.tick().await;
-        }
-    }
-
     /// Lets the link measure a round trip of a few milliseconds.
     async fn measure_short_round_trip(&mut self) {
         self.tick().await;
@@ -228,62 +210,5 @@ fn a_page_that_arrives_after_a_short_outage_is_used() {
         assert!(link.batch_refusal().await.is_some(), "the link is settling");
         call.respond(&page());
         assert_eq!(link.repair_result().await, Ok(Some(page())));
-    });
-}
-
-#[test]
-fn a_page_that_silences_the_peer_each_time_is_used_once_the_link_has_settled() {
-    in_virtual_time(async {
-        let mut link = Fixture::after_interrupted_repair().await;
-        link.begin_repair().await.respond(&page());
-        assert_eq!(link.repair_result().await, Ok(Some(page())), "a small page");
-        let call = link.begin_repair().await;
-        link.run_in_silence(3_000).await;
-        call.respond(&page());
-        link.answer_dial(identity(2)).await;
-        link.run(2_400).await;
-        assert!(link.repairs.borrow().is_empty(), "the link is settling");
-        link.run(200).await;
-        assert_eq!(link.repair_result().await, Ok(Some(page())));
-    });
-}
-
-#[test]
-fn a_page_that_pauses_this_node_each_time_is_used_once_the_link_has_settled() {
-    in_virtual_time(async {
-        let mut link = Fixture::after_interrupted_repair().await;
-        let call = link.begin_repair().await;
-        pass(1_250).await;
-        call.respond(&page());
-        link.interrupt(1).await;
-        link.run(2_600).await;
-        assert_eq!(link.repair_result().await, Ok(Some(page())));
-    });
-}
-
-#[test]
-fn a_repeated_repair_gives_up_on_a_silent_peer_and_the_next_one_waits_longer() {
-    in_virtual_time(async {
-        let mut link = Fixture::after_interrupted_repair().await;
-        for limit_ms in [6_500, 10_500] {
-            let _pending = link.begin_repair().await;
-            link.run_in_silence(limit_ms - 250).await;
-            assert!(link.repairs.borrow().is_empty());
-            link.run_in_silence(500).await;
-            assert!(link.repair_result().await.is_err());
-            link.answer_dial(identity(2)).await;
-            link.run(2_600).await;
-        }
-    });
-}
-
-#[test]
-fn a_repeated_repair_whose_call_was_lost_fails_as_soon_as_the_link_has_settled() {
-    in_virtual_time(async {
-        let mut link = Fixture::after_interrupted_repair().await;
-        let _lost = link.begin_repair().await;
-        link.interrupt(1_250).await;
-        link.run(2_600).await;
-        assert!(link.repair_result().await.is_err());
     });
 }

@@ -96,7 +96,7 @@ fn an_outdated_connection_carries_the_session_until_the_peer_accepts_a_new_one()
             new.read_byte().await;
         }
         link.push([2]).await;
-        assert!(matches!(new.take_frames()[..], [Frame::CompactPush(_)]));
+        assert!(matches!(new.take_frames()[..], [Frame::Push(_)]));
         assert_eq!(link.backlog(), 2, "the first push is still in flight");
         assert!(!link.remote().was_reset());
         assert_eq!(link.contacts(), [Contact::Steady]);

@@ -12,7 +12,7 @@ use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{DeleteRetention, LogUsage, SegmentUsage, StoreReplay};
-use causet::core::wire::{Level, PushResponse, RepairPage};
+use causet::core::wire::{PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
 use causet::messages::causality::{ClientReply, DismissLosses};
 use causet::messages::store::{
@@ -96,7 +96,6 @@ fn checkpoint(number: u64) -> ReplicaCheckpoint {
         stable: Arc::default(),
         cluster: Arc::new(cluster),
         merge_marks: MergeMarks::default(),
-        level: Level::Plain,
         losses: None,
     }
 }

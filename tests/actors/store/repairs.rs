@@ -6,7 +6,6 @@ use causet::core::clock::range_state::RangeState;
 use causet::core::clock::vector_clock::VectorClock;
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::Paging;
 use causet::core::store::{FragmentQuery, PageQuery, StagedPage, StagingStep};
 use causet::core::wire::{RepairPage, RepairPart, RepairResponse};
 use causet::core::write::Content;
@@ -69,7 +68,6 @@ impl Fixture {
             ranges: vec![query],
             merge_mark: at(77),
             page_bytes: None,
-            paging: Paging::WholeKeys,
             reply,
         });
         match response.await {
@@ -221,7 +219,6 @@ fn a_large_key_travels_in_fragments_and_appears_only_with_its_page() {
             }],
             merge_mark: at(0),
             page_bytes: None,
-            paging: Paging::AllCells,
             reply,
         };
         let RepairResponse::OpenPage(mut page, rest) = sender.actor.ask(read).await else {

@@ -91,7 +91,7 @@ fn a_new_round_trip_changes_only_the_topology_and_a_strangers_link_changes_nothi
             contact: Contact::Steady,
             round_trip_ms: 80,
             silence_ms: 1_140,
-            version: Some(8),
+            version: Some(13),
         };
         view.set_link(2, Some(status)).await;
         view.set_link(9, Some(status)).await;
@@ -99,6 +99,6 @@ fn a_new_round_trip_changes_only_the_topology_and_a_strangers_link_changes_nothi
         let round_trips_ms = &view.topology.get().round_trips_ms;
         assert_eq!(*round_trips_ms, [(address(2), 80)].into());
         let versions = [2, 3].map(|n| view.topology.get().version_for(address(n)));
-        assert_eq!(versions, [Some(8), None]);
+        assert_eq!(versions, [Some(13), None]);
     });
 }

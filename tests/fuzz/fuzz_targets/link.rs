@@ -14,7 +14,7 @@ use causet::core::link::{Link, LinkRules};
 use causet::core::membership::cluster::ClusterState;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::envelope::EnvelopeIdentity;
-use causet::core::wire::link::{ClusterTable, Frame, FrameDecoder, Hello, VersionRange};
+use causet::core::wire::link::{ClusterTable, Frame, FrameDecoder, Hello};
 use causet_fuzz::harness::address;
 use libfuzzer_sys::fuzz_target;
 
@@ -64,7 +64,7 @@ fn run_session(bytes: &[u8], piece: usize) -> (Vec<LinkEffect>, bool) {
         refusal: None,
         now_us: 1_000,
     };
-    let mut session = LinkSession::new(peer, VersionRange::SUPPORTED.latest, LIMITS, false);
+    let mut session = LinkSession::new(peer, LIMITS, false);
     let mut link = Link::new(RULES, 0);
     link.record_connection(generation, 0, 0);
     // A table comes first, so that the input can start with a heartbeat.

@@ -126,12 +126,10 @@ pub fn settings(view: &[Address]) -> Settings {
 /// Starts a node that keeps its data in memory only. Its wall clock never advances.
 pub fn start(settings: &Settings, peers: Rc<ScriptedPeers>) -> Node {
     let environment = Environment {
-        may_found: true,
         tap: None,
         transport: peers,
         wall_clock: Arc::new(FrozenClock),
         seed: 7,
-        versions: causet::core::wire::link::VersionRange::SUPPORTED,
         recovered: None,
     };
     Node::start(settings, environment)

@@ -11,7 +11,7 @@ const ORDERS: &[(&str, &str)] = &[
     (
         "core",
         "collect json_pairs id sharding clock write metadata request membership accounting crdt \
-         store roles watch wire snapshot compat link replica gate redis",
+         store roles watch wire snapshot link replica gate redis",
     ),
     (
         "core::crdt",
