@@ -297,6 +297,16 @@ fn a_peers_request_is_passed_to_the_store_with_the_clock_of_that_moment() {
 }
 
 #[test]
+fn a_request_for_whole_keys_is_refused_so_that_0_7_0_repeats_it_in_pages() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let response = request_repair(&node, RepairQuery::WholeKeys(Vec::new(), false)).await;
+        let refused = RepairResponse::Refused(RepairRefusal::Busy);
+        assert_eq!(response.await.unwrap(), refused);
+    });
+}
+
+#[test]
 fn a_peers_request_for_an_unknown_stable_clock_is_refused_without_the_store() {
     in_virtual_time(async {
         let node = Harness::serving().await;

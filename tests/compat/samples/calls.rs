@@ -63,12 +63,14 @@ pub(crate) fn repair_requests() -> Vec<RepairRequest> {
             after,
         })
     });
+    let whole_keys = RepairQuery::WholeKeys(vec![range.clone()], true);
     let cells = RepairQuery::PagedCells {
         ranges: vec![range],
         full: true,
     };
-    let mut requests =
-        Vec::from([None, Some(262_144)].map(|it| request(400, it, stable_clock.clone())));
+    let in_both_sizes =
+        |query: RepairQuery| [None, Some(262_144)].map(|it| request(400, it, query.clone()));
+    let mut requests = [stable_clock, whole_keys].map(in_both_sizes).concat();
     requests.extend(fragments.chain([cells]).map(|it| request(410, None, it)));
     requests
 }
