@@ -74,6 +74,10 @@ enum ClusterError {
 
 /// Runs the cluster until a signal arrives, and then stops every replica.
 pub(super) fn run(args: &ClusterArgs, variables: &Variables) -> ExitCode {
+    // Each replica would inherit the variable, and exit.
+    if let Err(removed) = variables.check_removed() {
+        return fail(USAGE_ERROR, &removed);
+    }
     match block_on(run_cluster(args, variables)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error @ (ClusterError::Settings(_) | ClusterError::ForeignCredentials(_))) => {

@@ -19,9 +19,9 @@ use crate::tools::import::{self, Format, ImportOptions};
 ///
 /// Each entry is {"key": KEY, "value": VALUE}, with an optional "ttl" in seconds or "expires" in
 /// seconds since 1970. An unknown member is named once, and ignored. Entries stand one on each line
-/// or in a JSON array, in UTF-8 or in UTF-16 with a byte order mark, and may be compressed with gzip. The output of `etcdctl
-/// get --prefix -w json` and of `consul kv export`, and a bulk file of Workers KV, are recognized
-/// too.
+/// or in a JSON array, in UTF-8 or in UTF-16 with a byte order mark, and may be compressed with
+/// gzip. The output of `etcdctl get --prefix -w json` and of `consul kv export`, and a bulk file of
+/// Workers KV, are recognized too.
 ///
 /// The whole input is checked first: nothing is written from an export that failed, or whose count
 /// or checksum is wrong. Existing keys are overwritten, unless --shard, --prefix or --missing leave

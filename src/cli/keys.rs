@@ -297,10 +297,7 @@ impl CommonArgs {
             Err(KeyError::Output(error)) => exit_after(Err(error), ExitCode::SUCCESS),
             Err(error @ (KeyError::Absent(_) | KeyError::SeveralAbsent(_))) => fail(ABSENT, &error),
             Err(
-                error @ (KeyError::Declined
-                | KeyError::NotSaved(_)
-                | KeyError::ContainsNul(_)
-                | KeyError::NoWatches(_)),
+                error @ (KeyError::Declined | KeyError::NotSaved(_) | KeyError::ContainsNul(_)),
             ) => fail(FAILED, &error),
         }
     }

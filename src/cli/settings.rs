@@ -190,6 +190,6 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::Sync => "always|interval|background|never",
         SettingKind::ShardCount => "SHARDS",
         SettingKind::Number(number) if number.unit == Unit::Bytes => "SIZE",
-        SettingKind::Number(_) | SettingKind::Obsolete(..) => "NUMBER",
+        SettingKind::Number(_) => "NUMBER",
     }
 }

@@ -49,13 +49,13 @@ pub(super) struct StatusArgs {
 
 const AFTER_HELP: &str = "\
 The first line says whether the cluster is well, and if not, what to do next. A line that starts \
-with \"warning:\" or \"note:\" does not change that result. DELETES counts the tombstones kept for \
+with \"warning:\" does not change that result. DELETES counts the tombstones kept for \
 replicas that may have missed a delete. STORE is the size of the keys and values, and MEMORY is \
 the resident memory of the process. MAX-RTT is the longest round trip from the replica to a peer, \
 and MAX-LAG is the longest time for which a peer has lacked one of the replica's writes. ENCRYPTED \
 counts the replica's links that the cluster secret encrypts. COPIED counts the slots (parts of \
 the key space) of a replica that is still copying. A replica is away if the others have stopped \
-waiting for it by themselves; it counts as down. For LEVEL, see causet level --help.
+waiting for it by themselves; it counts as down.
 
 A token needs the grant monitor.
 
@@ -121,7 +121,6 @@ fn report(cluster: &ClusterSnapshot, args: &StatusArgs, colours: Colours) -> (St
 mod tests {
     //! Tests the problems that `causet status` finds and prints, using made-up cluster snapshots.
 
-    mod level;
     mod links;
     mod security;
     mod settings;

@@ -85,7 +85,7 @@ struct GrantArgs {
     /// Allow changing the view and the shards, and exporting all data; includes --monitor
     #[arg(long)]
     admin: bool,
-    /// Allow running Redis scripts on the granted keys; nodes before 0.5.0 cannot read this grant
+    /// Allow running Redis scripts on the granted keys
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     script: bool,

@@ -10,7 +10,7 @@ use crate::core::accounting::usage::{UsageFigures, UsageReport};
 use crate::prose::{format_bytes, pluralize};
 use crate::terminal::escape;
 use crate::terminal::progress::KeyCounter;
-use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, Endpoint, with_hint};
+use crate::tools::admin::{AdminClient, DEFAULT_TIMEOUT, Endpoint, with_hint};
 
 /// Print keys and bytes by prefix, and the largest keys.
 ///
@@ -53,12 +53,6 @@ pub(super) fn run(args: &UsageArgs, variables: &Variables) -> ExitCode {
     });
     let mut tally = match counted {
         Ok(tally) => tally,
-        Err(AdminError::Unexpected { response, .. }) if response.status == 404 => {
-            return fail(
-                FAILED,
-                &format_args!("{} is no causet node of 0.4.0 or later", target.node),
-            );
-        }
         Err(error) => return fail(FAILED, &with_hint(&error)),
     };
     let hint = if tally.total.keys == 0 && prefix.contains('*') {

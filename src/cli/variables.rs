@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::{RawSetting, SETTINGS, SettingSource, trim_value};
+use crate::config::{
+    REMOVED_SETTINGS, RawSetting, RemovedSetting, SETTINGS, SettingSource, trim_value,
+};
 
 /// The variable of the flag `--alone-at`.
 pub(super) const ALONE_VARIABLE: &str = "CAUSET_ALONE_AT";
@@ -95,6 +97,13 @@ impl Variables {
     pub(super) fn settings(&self) -> impl Iterator<Item = RawSetting> {
         let settings = SETTINGS.iter();
         settings.filter_map(|setting| self.setting_from(setting.flag, setting.variable))
+    }
+
+    /// Fails if the variable of a removed setting is set.
+    pub(super) fn check_removed(&self) -> Result<(), RemovedSetting> {
+        let variables = REMOVED_SETTINGS.into_iter().map(|(_, variable)| variable);
+        let mut set = variables.filter(|it| self.text(it).is_some());
+        set.find_map(RemovedSetting::named).map_or(Ok(()), Err)
     }
 }
 

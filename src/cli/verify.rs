@@ -25,9 +25,8 @@ use crate::tools::verify::{OPERATIONS_MAX, PatchMode, StartError, Verdict, Verif
 /// nodes must hold the same values and no write may be lost. You can kill, pause or partition
 /// replicas during the run: a refusal (503) is never a violation, but a wrong response is.
 ///
-/// In a cluster at level 2, the clients also increment counters and change sets. No increment or
-/// member may be lost, doubled or restored. At level 1 these checks are skipped, because a PATCH
-/// would raise the level for good; see --patches.
+/// The clients also increment counters and change sets; see --patches. No increment or member may
+/// be lost, doubled or restored.
 ///
 /// A write that gets no response may or may not have taken effect. A killed replica can lose writes
 /// that it acknowledged but had not replicated yet. These are reported separately as lost writes,
@@ -157,8 +156,7 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
     } else if let Some(denial) = &verdict.denial {
         fail(FAILED, &format_args!("inconclusive: {denial}"))
     } else if verdict.is_conclusive() && verdict.lacks_patches() {
-        let reason = "inconclusive: no PATCH was acknowledged; all nodes must be up and upgraded";
-        fail(FAILED, &reason)
+        fail(FAILED, &"inconclusive: no PATCH was acknowledged")
     } else {
         fail(
             FAILED,

@@ -12,6 +12,7 @@ use toml::de::{DeString, DeTable, DeValue};
 
 use super::error::quoted;
 use super::regions::Regions;
+use super::removed::RemovedSetting;
 use super::{RawSetting, SETTINGS, Setting, SettingSource, closest_name, resembles_credential};
 
 const REGIONS: &str = "regions";
@@ -192,6 +193,9 @@ impl Parser<'_> {
     fn unknown_name(&self, (key, value): Entry) -> ConfigFileError {
         let name = key.get_ref().to_ascii_lowercase().replace('_', "-");
         let name = name.trim_start_matches("--").trim_start_matches("causet-");
+        if let Some(removed) = RemovedSetting::named(name) {
+            return self.error(key.span(), removed.to_string());
+        }
         let is_table = value.get_ref().is_table();
         let flags = SETTINGS.iter().map(|it| it.flag);
         let counterpart = REDIS_NAMES.iter().find(|it| it.0 == name).map(|it| it.1);

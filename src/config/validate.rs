@@ -45,12 +45,6 @@ impl RawSetting {
         Self { flag, source, text }
     }
 
-    /// True if the setting is accepted, but has no effect.
-    pub fn is_obsolete(&self) -> bool {
-        let mut settings = SETTINGS.iter();
-        settings.any(|setting| setting.flag == self.flag && setting.is_obsolete())
-    }
-
     /// Parses the value as a whole number, or as a size with an optional unit if the setting counts
     /// bytes.
     ///
@@ -200,7 +194,7 @@ impl Settings {
         if let Some(text) = find(given, "redis-db") {
             roles::apply(text, &mut settings)?;
         }
-        redis::raise_defaults(&mut settings, given)?;
+        redis::raise_defaults(&mut settings, given);
         check_rules(&settings, given)?;
         security::check_rules(&settings, given)?;
         Ok(settings)
@@ -265,9 +259,6 @@ fn apply(
         SettingKind::PlainHttp => settings.security.plain_http = plain_http(given)?,
         SettingKind::Number(number) => {
             number.set(settings, given.number(number.unit, &number.range)?);
-        }
-        SettingKind::Obsolete(unit, range) => {
-            given.number(*unit, range)?;
         }
     }
     Ok(())

@@ -47,8 +47,8 @@ enum Right {
     ReadSome,
     /// Writing at least one key. The handler checks each key that the body names.
     WriteSome,
-    /// Reading the cluster's level (the set of write kinds in use). A monitor grant or any write
-    /// grant allows this, because a writing client must know the level to avoid raising it.
+    /// Reading `/level`. A monitor grant or any write grant allows this, because clients of 0.7.0
+    /// ask before they write.
     ReadLevel,
     Monitor,
     Admin,
@@ -77,7 +77,6 @@ fn rule(route: Route) -> Rule {
         | Route::KeyCount => Rule::Clients(Right::Monitor),
         Route::AddToView
         | Route::RemoveFromView
-        | Route::RaiseLevel
         | Route::DismissLosses
         | Route::TakeOver
         | Route::Reshard

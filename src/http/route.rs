@@ -35,10 +35,8 @@ pub enum Route {
     AddToView,
     /// Removes a node from the view, or makes the cluster stop waiting for that node ("forget").
     RemoveFromView,
-    /// Returns the level, which says which kinds of write the cluster uses.
+    /// Tells clients of release 0.7.0 that they may use every kind of write.
     ReadLevel,
-    /// Raises the level, which enables further kinds of write.
-    RaiseLevel,
     /// Makes all members dismiss their reports of data loss.
     DismissLosses,
     /// The liveness probe.
@@ -85,7 +83,7 @@ pub enum Route {
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come
     /// first.
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 39] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::PatchKey,
@@ -105,7 +103,6 @@ impl Route {
         Self::AddToView,
         Self::RemoveFromView,
         Self::ReadLevel,
-        Self::RaiseLevel,
         Self::DismissLosses,
         Self::Health,
         Self::Ready,
@@ -139,7 +136,7 @@ impl Route {
             Self::Watch => "/watch",
             Self::Usage => "/usage",
             Self::ReadView | Self::AddToView | Self::RemoveFromView => "/view",
-            Self::ReadLevel | Self::RaiseLevel => "/level",
+            Self::ReadLevel => "/level",
             Self::DismissLosses => "/losses",
             Self::Health => "/health",
             Self::Ready => "/ready",
@@ -172,11 +169,9 @@ impl Route {
             Self::PatchKey => const { &[Method::PATCH] },
             Self::Watch => const { &[Method::GET] },
             Self::Peer(_) | Self::BatchGet | Self::BatchWrite => const { &[Method::POST] },
-            Self::AddToView
-            | Self::RaiseLevel
-            | Self::Reshard
-            | Self::AddMember
-            | Self::TakeOver => const { &[Method::PUT] },
+            Self::AddToView | Self::Reshard | Self::AddMember | Self::TakeOver => {
+                const { &[Method::PUT] }
+            }
             Self::RemoveFromView | Self::DismissLosses => const { &[Method::DELETE] },
             Self::ReadKey
             | Self::ListKeys

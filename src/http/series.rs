@@ -22,7 +22,6 @@ pub(super) const RESPONSES: &[(&str, &str, &str)] = &[
     ("/view", "PUT", "200 201 400 401 403 503"),
     ("/view", "DELETE", "200 400 401 403 404 503"),
     ("/level", "GET", "200 401 403 503"),
-    ("/level", "PUT", "200 400 401 403 503"),
     ("/losses", "DELETE", "200 401 403 503"),
     ("/health", "GET", "200"),
     ("/ready", "GET", "200 503"),

@@ -159,7 +159,10 @@ mod tests {
     }
 
     fn stored(bytes: u64, limit: u64) -> String {
-        format!("causet_store_bytes {bytes}\ncauset_limit{{name=\"store-max-bytes\"}} {limit}\n")
+        format!(
+            "causet_store_bytes {bytes}\ncauset_store_owned_bytes {bytes}\n\
+             causet_limit{{name=\"store-max-bytes\"}} {limit}\n"
+        )
     }
 
     #[test]
@@ -208,7 +211,7 @@ mod tests {
 
     #[test]
     fn copies_for_other_nodes_do_not_count() {
-        let report = stored(900, 1_000) + "causet_store_owned_bytes 300\n";
+        let report = stored(900, 1_000).replace("owned_bytes 900", "owned_bytes 300");
         assert_eq!(plan(1, &vec![report; 6]), None);
     }
 }

@@ -29,7 +29,6 @@ pub(crate) struct Digest {
     /// A hash of all the replica's values.
     pub(crate) hash: String,
     /// The vector clock of each slot. `clock` and `latest` hold only the maximum over all slots.
-    #[serde(default)]
     pub(crate) slots: SlotClocks,
 }
 
@@ -38,19 +37,7 @@ fn wall_ms(timestamp: u64) -> u64 {
     timestamp >> 10
 }
 
-fn address_of(writer: &str) -> &str {
-    writer.split('@').next().unwrap_or_default()
-}
-
 impl Digest {
-    /// Returns the timestamp up to which the replica has all writes made by `writer`.
-    fn caught_up_to(&self, writer: &str) -> u64 {
-        let address = address_of(writer).parse().ok();
-        let watermark = address.and_then(|address| self.watermarks.get(&address));
-        let last = self.clock.get(writer).copied().unwrap_or_default();
-        last.max(watermark.copied().unwrap_or_default())
-    }
-
     /// True if the two replicas hold different data, according to their hashes.
     pub(crate) fn values_differ(&self, other: &Self) -> bool {
         self.hash != other.hash
@@ -74,14 +61,6 @@ impl Digest {
     /// replica serves has every write that `other` has in that slot.
     pub(crate) fn lag_behind(&self, other: &Self) -> Option<Lag> {
         let mut gaps = Vec::new();
-        // First compare the replicas' overall vector clocks. A node before version 0.2 reports only
-        // that clock, so the per-slot comparison below would miss its lag.
-        for (writer, timestamp) in other.clock.iter().filter(|_| self.domain == other.domain) {
-            let applied = self.caught_up_to(writer);
-            if applied < *timestamp {
-                gaps.push((address_of(writer).to_owned(), applied, *timestamp));
-            }
-        }
         for (write, applied) in self.slots.missing_from(&other.slots) {
             let address = write.writer.member.address();
             let timestamp = write.timestamp.as_u64();
@@ -122,29 +101,43 @@ impl Lag {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::clock::range_state::RangeState;
+    use crate::core::sharding::slots::SlotSet;
+    use crate::core::testing::write_id;
 
-    fn digest(clock: &str, watermark: u64, hash: &str) -> Digest {
-        let text = format!(
-            r#"{{"domain":"0/1","clock":{clock},"floors":{{"a:1":{watermark}}},"hash":"{hash}"}}"#
-        );
-        serde_json::from_str(&text).unwrap()
+    /// Returns the digest of a replica that has the only writer's writes up to `applied_ms`.
+    fn digest(applied_ms: u64, watermark_ms: u64, hash: &str) -> Digest {
+        let write = write_id(1, applied_ms);
+        let mut state = RangeState::default();
+        state.slots = SlotSet::all();
+        state.coverage.clock.raise(write.writer, write.timestamp);
+        Digest {
+            domain: "0/1".to_owned(),
+            clock: BTreeMap::new(),
+            latest: BTreeMap::new(),
+            watermarks: [(write.writer.member.address(), watermark_ms << 10)].into(),
+            hash: hash.to_owned(),
+            slots: SlotClocks::new(SlotSet::all(), &[state]),
+        }
     }
 
     #[test]
-    fn a_write_is_missing_if_neither_the_clock_nor_the_watermark_covers_it() {
-        let ahead = digest(r#"{"a:1@x":4096000}"#, 1_024, "1");
-        let behind = digest("{}", 2_048_000, "2");
-        let lag = behind.lag_behind(&ahead).unwrap();
-        assert_eq!((lag.since_ms, lag.writers), (2_000, vec!["a:1".into()]));
-        assert_eq!(ahead.lag_behind(&behind), None);
-        assert_eq!(digest("{}", 4_096_000, "2").lag_behind(&ahead), None);
+    fn a_lag_begins_at_the_last_write_or_at_a_later_watermark() {
+        let ahead = digest(4_000, 1, "1");
+        let writer = write_id(1, 1).writer.member.address().to_string();
+        for (watermark_ms, since_ms) in [(1, 1_000), (2_000, 2_000)] {
+            let behind = digest(1_000, watermark_ms, "2");
+            let writers = vec![writer.clone()];
+            assert_eq!(behind.lag_behind(&ahead), Some(Lag { since_ms, writers }));
+            assert_eq!(ahead.lag_behind(&behind), None);
+        }
     }
 
     #[test]
     fn replicas_diverge_only_if_they_have_the_same_writes() {
-        let one = digest(r#"{"a:1@x":4096000}"#, 0, "1");
-        assert!(one.diverges_from(&digest("{}", 4_096_000, "2")));
-        assert!(!one.diverges_from(&digest("{}", 4_096_000, "1")));
-        assert!(!one.diverges_from(&digest("{}", 0, "2")));
+        let one = digest(4_000, 0, "1");
+        assert!(one.diverges_from(&digest(4_000, 4_000, "2")));
+        assert!(!one.diverges_from(&digest(4_000, 4_000, "1")));
+        assert!(!one.diverges_from(&digest(1_000, 0, "2")));
     }
 }

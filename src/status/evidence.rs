@@ -6,8 +6,6 @@
 //! - has room for another write;
 //! - can reach every shard;
 //! - advances its watermark (the timestamp up to which it expects no more writes).
-//!
-//! If a node's release lacks a metric, the check uses the metrics that the release does report.
 
 use std::collections::BTreeMap;
 

@@ -74,7 +74,6 @@ pub(crate) struct PolledMember {
     /// only between such replicas, because an expiring key makes replicas differ briefly.
     pub(super) is_unchanged: bool,
     /// True if the replica's watermark has risen since the first query.
-    #[serde(default)]
     has_advanced: bool,
 }
 

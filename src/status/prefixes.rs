@@ -52,14 +52,13 @@ pub(super) fn differing_assignments(cluster: &ClusterSnapshot) -> Option<Finding
 }
 
 /// Warns if the nodes with a Redis port do not all give the role `queue` to the same databases.
-/// Releases before 0.7.0 lack that role.
 pub(super) fn differing_queues(cluster: &ClusterSnapshot) -> Option<Finding> {
     let ports = cluster.flagged(|it| it.redis_port.is_some());
     let settings = differences(ports, |it| &it.redis_queues)?;
     Some(Finding::new(
         format!("the nodes give the role queue to different databases ({settings})"),
-        "upgrade all nodes with a Redis port, and give them the same --redis-db; until then, a cut \
-         can double jobs, and causet take-over is refused",
+        "give all nodes with a Redis port the same --redis-db; until then, a cut can double jobs, \
+         and causet take-over is refused",
     ))
 }
 

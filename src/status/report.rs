@@ -22,7 +22,7 @@ pub(crate) struct NodeReport {
     /// The summary of the member's writes and values, or `None` if the member sent none that could
     /// be parsed.
     pub(crate) digest: Option<Digest>,
-    #[serde(flatten, with = "gauges::in_both_forms")]
+    #[serde(flatten, with = "gauges::in_report")]
     pub(crate) gauges: Gauges,
 }
 
@@ -58,11 +58,9 @@ pub(crate) struct ClusterStatus {
     /// True if all members that are up use the newest shard map, so no reshard is in progress.
     pub(crate) settled: bool,
     /// True if a member that is up knows of a shard map that is not active yet.
-    #[serde(default)]
     pub(crate) pending: bool,
     pub(crate) shard_count: u32,
     /// An opaque identifier of the shard map that the node uses.
-    #[serde(default)]
     pub(crate) map: String,
     /// All members, up, down or away, sorted by address. Nodes that an operator has forgotten are
     /// not listed.
@@ -121,11 +119,9 @@ pub(crate) struct MemberStatus {
     pub(crate) ready: bool,
     /// True if the cluster has automatically stopped waiting for the member, and the member has not
     /// returned.
-    #[serde(default)]
     pub(crate) away: bool,
     /// True if the member is unreachable, and the responding node needs the member before that node
     /// can finish copying its own slots or activate a pending shard map.
-    #[serde(default)]
     pub(crate) awaited: bool,
     /// The zone that the member last reported.
     pub(crate) zone: Option<String>,
@@ -157,7 +153,7 @@ pub(crate) struct CopyProgress {
     /// The unreachable members without which the copying cannot finish.
     pub(super) awaited: BTreeSet<Address>,
     /// True if the copying is for a shard map that is not active yet. False if the copying is for
-    /// the active map, or if the node's release does not report this.
+    /// the active map.
     pub(super) is_pending: bool,
 }
 
@@ -228,12 +224,15 @@ mod tests {
     fn every_member_of_a_released_report_is_read_and_written_again() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/tests/fixtures/protocol-8/inspect-response.json"
+            "/tests/fixtures/protocol-13/inspect-response.json"
         );
         let text = std::fs::read_to_string(path).unwrap();
         let report: NodeReport = serde_json::from_str(&text).unwrap();
         let mut written: Value = serde_json::from_slice(&report.to_json()).unwrap();
-        let released: Value = serde_json::from_str(&text).unwrap();
+        let mut released: Value = serde_json::from_str(&text).unwrap();
+        // These two are written as constants.
+        released["metrics"] = "".into();
+        released["gauges"]["level"] = 5.into();
         remove_added(&mut written, &released);
         assert_eq!(written, released);
     }

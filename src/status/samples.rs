@@ -68,10 +68,6 @@ impl<'a> Samples<'a> {
         self.series(name).next()?.integer()
     }
 
-    pub(super) fn flag(&self, name: &str) -> Option<bool> {
-        Some(self.series(name).next()?.value > 0.0)
-    }
-
     /// Returns the sorted values of `label` in the series whose value is not 0.
     pub(super) fn labels<T: FromStr + Ord>(&self, name: &str, label: &str) -> Vec<T> {
         let mut values: Vec<T> = self.raised(name).filter_map(|it| it.label(label)).collect();

@@ -15,8 +15,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::sharding::slots::SlotSet;
 
-/// The vector clocks of all slots that a node holds. Empty if the node's release does not report
-/// them.
+/// The vector clocks of all slots that a node holds.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct SlotClocks {
     /// The slots that the node serves. If `groups` has other slots, the node holds those only for a

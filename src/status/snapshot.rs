@@ -1,13 +1,10 @@
 //! Combines the responses of all members into one description of the cluster.
 
-use std::collections::BTreeMap;
-
 use super::digest::{Digest, Lag};
 use super::gauges::Gauges;
 use super::links::{Link, LinkState};
 use super::poll::ClusterResponses;
 use super::report::{CopyProgress, CredentialFailure, MemberStatus, NodeReport, Readiness};
-use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 use crate::prose::pluralize;
 
@@ -145,7 +142,7 @@ impl ClusterSnapshot {
         let selected = status.own_address();
         let selected_links = responses.report(selected).map(|it| &it.gauges.links[..]);
         let selected_links = selected_links.unwrap_or_default();
-        let members = listed_members(responses).into_values();
+        let members = status.members.iter();
         let mut replicas: Vec<_> = members
             .map(|member| describe(responses, member, selected_links, now_ms))
             .collect();
@@ -171,19 +168,6 @@ impl ClusterSnapshot {
             replicas,
         }
     }
-}
-
-/// Returns the members that the selected node lists. If that node runs a release before 0.2, its
-/// list omits the members that are away (forgotten automatically). This function then adds those
-/// members from the other nodes' reports.
-fn listed_members(responses: &ClusterResponses) -> BTreeMap<Address, &MemberStatus> {
-    let selected = responses.report(responses.status.own_address());
-    let lists_away = selected.is_some_and(|it| it.gauges.slots.is_some());
-    let known = responses.reports().flat_map(|it| &it.status.members);
-    let away = known.filter(|it| it.away && !lists_away);
-    away.chain(&responses.status.members)
-        .map(|it| (it.address, it))
-        .collect_map()
 }
 
 /// Returns the progress of a reshard as the selected node sees it, or `None` if there is no

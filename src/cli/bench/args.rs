@@ -95,9 +95,6 @@ Examples:
   causet bench --writes increment --keys 1 --reads 0
   causet bench --writes add --members 50000 --keys 1 --reads 0
 
-Writes other than put raise the cluster to level 2, and touches to level 3. It then cannot go \
-back to a release without them; see causet level --help.
-
 A token needs the grants read and write on bench-. With a token for another prefix, such as app/, add \
 --prefix app/bench/.
 

@@ -11,7 +11,7 @@ use super::plan::{self, ClusterPlan};
 use super::secure::Credentials;
 use super::walkthrough::shell_word;
 use crate::cli::variables::{CLIENT_VARIABLES, CONFIG_VARIABLE};
-use crate::config::{LogFormat, SETTINGS};
+use crate::config::{LogFormat, REMOVED_SETTINGS, SETTINGS};
 use crate::core::id::Address;
 
 /// A running replica. The process is killed when this value is dropped.
@@ -131,7 +131,8 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     }
     if plan.is_demo {
         let variables = SETTINGS.iter().map(|setting| setting.variable);
-        for variable in variables.chain(["RUST_LOG"]) {
+        let removed = REMOVED_SETTINGS.map(|(_, variable)| variable);
+        for variable in variables.chain(removed).chain(["RUST_LOG"]) {
             command.env_remove(variable);
         }
     }

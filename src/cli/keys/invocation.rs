@@ -41,9 +41,6 @@ pub(super) enum KeyError {
     NotSaved(String),
     #[error("the list is incomplete: -0 cannot print {0:?}, which contains NUL; use --json")]
     ContainsNul(String),
-    /// A node answered a watch with 404.
-    #[error("{0}; its release of causet has no watches: upgrade it, or choose another with --node")]
-    NoWatches(causet_client::Error),
 }
 
 #[derive(Debug)]

@@ -121,7 +121,7 @@ Examples:
   causet touch login/4f2a 1800
   causet touch motd never
 
-A token needs the grant write on the key. The command needs level 3; see causet level --help.
+A token needs the grant write on the key.
 
 Exit codes: 0 touched, 1 failure, 2 bad arguments, 3 the key does not exist, 4 the key has changed \
 (--if-unchanged).";
@@ -146,8 +146,7 @@ fn after_help(examples: &str) -> String {
 
 {examples}
 
-A token needs the grant write on the key. The command needs level 2, and with --expire or \
---if-exists level 3; see causet level --help.
+A token needs the grant write on the key.
 
 Exit codes: 0 written, 1 failure, 2 bad arguments or input, 3 the key does not exist (--if-exists), \
 4 the key has changed (--if-unchanged), 5 the key has another type, would overflow or is full."

@@ -98,7 +98,7 @@ impl WatchArgs {
             if let Some(Err(error)) = next {
                 // Ignore a failure to print, so that the watch's own error is the one reported.
                 let _ = invocation.print(&batch);
-                return Err(explained(error));
+                return Err(error.into());
             }
             invocation.print(&batch)?;
             notify(notice);
@@ -136,13 +136,6 @@ async fn next_event(watch: &mut Watch, notices: &mut Notices) -> Result<Event, E
             return next;
         }
         notify(watch.interruption().and_then(|it| notices.interrupted(&it)));
-    }
-}
-
-fn explained(error: Error) -> KeyError {
-    match error {
-        Error::Refused { status: 404, .. } if !error.is_foreign() => KeyError::NoWatches(error),
-        _ => error.into(),
     }
 }
 

@@ -67,6 +67,7 @@ impl ReplicaArgs {
         variables: &Variables,
         working_directory: &Path,
     ) -> Result<GivenSettings, String> {
+        variables.check_removed().map_err(|it| it.to_string())?;
         let mut given = GivenSettings {
             raw: self.settings.with_variables(variables),
             ..GivenSettings::default()

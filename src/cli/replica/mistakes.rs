@@ -131,7 +131,6 @@ fn without_effect(settings: &Settings, given: &[RawSetting]) -> Vec<String> {
     let describe = |raw: &RawSetting| {
         let condition = match raw.flag {
             _ if raw.text.is_empty() => return None,
-            _ if raw.is_obsolete() => "any more",
             "plain-http" if settings.security.tls_cert_file.is_none() => "without --tls-cert-file",
             "redis-local" | "redis-site" | "redis-db" if !has_port => "without --redis-port",
             "redis-local" if has_site => "with --redis-site",

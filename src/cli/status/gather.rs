@@ -3,7 +3,7 @@
 //! The node that the user selected gathers the reports, so one reachable port is enough. The
 //! command also contacts each member directly, because only a client can find out whether the
 //! client's credentials work at that member. The command gathers the reports itself if the selected
-//! node runs an older release, or cannot reach a member that the command can reach.
+//! node fails to, or cannot reach a member that the command can reach.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,10 +1,6 @@
 //! Each piece of evidence that "well" needs, and the healthy states that resemble its absence.
 
 use super::*;
-use crate::core::clock::range_state::RangeState;
-use crate::core::sharding::slots::SlotSet;
-use crate::core::testing::write_id;
-use crate::status::slot_clocks::SlotClocks;
 
 /// Returns two groups of slots, which have one writer's writes up to these times.
 fn halves(applied_ms: [u64; 2]) -> [RangeState; 2] {
@@ -19,11 +15,6 @@ fn halves(applied_ms: [u64; 2]) -> [RangeState; 2] {
 
 fn owning(states: &[RangeState]) -> SlotClocks {
     SlotClocks::new(SlotSet::all(), states)
-}
-
-#[test]
-fn nodes_without_the_newer_gauges_and_clocks_are_well() {
-    assert_problems(&[], |it| it.digest(0).slots = owning(&halves([9, 9])));
 }
 
 #[test]
@@ -93,18 +84,20 @@ fn an_unfinished_copy_is_one_problem_with_its_progress() {
             it.set(2, "slots_uncopied", 70);
             it.set(2, "keys", 198);
             it.set(2, r#"member_awaited{member="n0:1"}"#, 1);
-            it.digest(0).clock.insert("n0:1@1".to_owned(), 9);
+            it.digest(0).slots = owning(&halves([9, 9]));
+            it.digest(2).slots = owning(&halves([9, 5]));
         });
     }
 }
 
 #[test]
-fn full_stores_of_either_release_are_one_problem() {
+fn full_stores_are_one_problem() {
     assert_problems(
         &["the store of n0:1 and n1:1 is full (1010 B of 1000 B)"],
         |it| {
             it.set(0, "store_full", 1);
-            it.set(1, "store_bytes", 1_010);
+            it.set(1, "store_full", 1);
+            it.set(1, "store_owned_bytes", 1_010);
             // The copies of a reshard do not count against the limit.
             it.set(2, "store_bytes", 1_500);
             it.set(2, "store_full", 0);

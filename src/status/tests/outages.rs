@@ -3,12 +3,8 @@
 use super::*;
 
 #[test]
-fn a_member_that_is_away_counts_as_down_even_if_it_reports_or_only_peers_list_it() {
-    let cases: [fn(&mut Reports); 3] = [
-        |it| it.kill(3),
-        |_| (),
-        |it| it.node(0).status.members.truncate(3),
-    ];
+fn a_member_that_is_away_counts_as_down_even_if_it_reports() {
+    let cases: [fn(&mut Reports); 2] = [|it| it.kill(3), |_| ()];
     for case in cases {
         let status = status(|it| {
             it.cut_off(&[3]);
@@ -38,8 +34,7 @@ fn a_lost_zone_is_one_problem() {
     });
     assert_problems(&["zone b is cut off from n0:1"], |it| {
         it.cut_off(&[2, 3]);
-        it.digest(0).clock.insert("n0:1@1".to_owned(), 9);
-        it.digest(2).clock.insert("n2:1@1".to_owned(), 9);
+        it.write_apart();
     });
 }
 
@@ -64,8 +59,7 @@ fn a_hung_disk_is_one_problem_whichever_node_is_asked() {
                 it.node(hung).readiness = Readiness::NotReady("503".to_owned());
                 it.set(hung, "disk_hung", 1);
                 it.set(hung, r#"directory_info{path="/data"}"#, 1);
-                it.digest(0).clock.insert("n0:1@1".to_owned(), 9);
-                it.digest(2).clock.insert("n2:1@1".to_owned(), 9);
+                it.write_apart();
             },
         );
     }

@@ -13,7 +13,7 @@ use super::error::AdminError;
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct ClusterLayout {
     pub(crate) shard_count: u32,
-    /// `None` if the cluster has no name, or runs a release that does not report the name.
+    /// `None` if the cluster has no name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster_name: Option<String>,
 }

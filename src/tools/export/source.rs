@@ -108,9 +108,7 @@ impl Sources<'_> {
         let export = self.client.export(&endpoint).await;
         let (report, stream) = export.map_err(|error| self.explain(error.into(), &status))?;
         self.check_map(&endpoint).await?;
-        if let Some(report) = report {
-            self.check_report(owner, &report, slots)?;
-        }
+        self.check_report(owner, &report, slots)?;
         Ok(stream)
     }
 

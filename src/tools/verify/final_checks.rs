@@ -127,7 +127,7 @@ fn record_states(run: &Run<'_>, read: Vec<Option<NodeState>>) -> Vec<usize> {
         }
         merged.push((run.plan.nodes[node].to_string(), states.merged));
     }
-    if run.skipped_patches.is_none() {
+    if run.skipped_patches.get().is_none() {
         run.patches.borrow_mut().check_final(&merged);
     }
     unread

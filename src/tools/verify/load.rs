@@ -127,7 +127,7 @@ impl Workload<'_, '_> {
             if self.run.uptime.now() >= self.end_ms.get() || self.run.is_denied() {
                 break;
             }
-            if self.run.skipped_patches.is_none() && rng.random_bool(PATCH_SHARE) {
+            if self.run.skipped_patches.get().is_none() && rng.random_bool(PATCH_SHARE) {
                 let node = self.choose_node(&mut rng);
                 let request = self.run.send_and_check(number, &plan.nodes[node], &mut rng);
                 self.track(node, request).await;

@@ -4,6 +4,7 @@
 //! PUTs and DELETEs. The requests obey the restrictions that their checker,
 //! [`crate::checker::merges`], relies on.
 
+use std::fmt;
 use std::rc::Rc;
 
 use hyper::Method;
@@ -24,6 +25,36 @@ const SETS: usize = 4;
 /// A client that has read a set with this many members always removes one. If the set has fewer
 /// members, the client removes one less often, so the sets stay small and are rarely empty.
 const SET_SIZE: usize = 16;
+
+/// Selects the stores in which a run checks counters and sets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
+pub enum PatchMode {
+    /// Unless a node lacks PATCH, as another store with the same API may
+    #[default]
+    Auto,
+    /// The run is inconclusive if no PATCH is acknowledged
+    Always,
+    /// Send no PATCH
+    Never,
+}
+
+/// The reason why a run checked no counters and sets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SkipReason {
+    /// The plan has [`PatchMode::Never`].
+    Declined,
+    /// The plan has [`PatchMode::Auto`], and a node lacks PATCH.
+    Unsupported,
+}
+
+impl fmt::Display for SkipReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Declined => "--patches is never",
+            Self::Unsupported => "a node does not support PATCH",
+        })
+    }
+}
 
 /// A causal session: its metadata, and the checker's record of what the session has observed.
 #[derive(Debug, Clone, Default)]
@@ -182,6 +213,14 @@ fn patch_of(action: &MergeAction) -> Option<String> {
 }
 
 impl Run<'_> {
+    /// True if `node` responds that it has no PATCH. The request holds no change, so a replica
+    /// refuses it as malformed and writes nothing.
+    pub(super) async fn lacks_patch(&self, node: &Endpoint) -> bool {
+        let key = self.patches.borrow().counters[0].clone();
+        let response = self.send(node, &KeyRequest::new(Method::PATCH, &key)).await;
+        response.is_ok_and(|it| matches!(it.http.status, 404 | 405 | 501))
+    }
+
     /// Sends a client's next request for a counter or a set to `node`, and checks the response.
     /// Returns the result, and true if the request allowed waiting.
     pub(super) async fn send_and_check(
@@ -234,7 +273,7 @@ fn classify(action: &MergeAction, response: &KeyResponse) -> (MergeOutcome, Requ
         (503, _) if response.is_outcome_unknown => {
             return (MergeOutcome::Unknown, RequestResult::NoResponse);
         }
-        // A release without PATCH responds with 405.
+        // A store without PATCH responds with 405.
         (405 | 503 | 507, _) => return (MergeOutcome::Refused, RequestResult::Refused),
         (400..=499, _) => return (MergeOutcome::Refused, RequestResult::Unexpected(status)),
         _ => return (MergeOutcome::Unknown, RequestResult::Unexpected(status)),

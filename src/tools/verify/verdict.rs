@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::final_checks::FinalReads;
-use super::level::SkipReason;
 use super::load::RequestCounts;
+use super::patches::SkipReason;
 use super::refusals;
 use crate::checker::merges::{MergeKind, MergeReport};
 use crate::checker::{Guarantee, History, Kind, Report, Snapshot, Violation};

@@ -93,19 +93,19 @@ fn the_cluster_has_the_requested_number_of_shards() {
 }
 
 #[test]
-fn the_replicas_of_a_new_cluster_take_the_highest_level() {
+fn a_new_cluster_is_well_in_memory_and_on_disk() {
     let directory = tempfile::TempDir::new().unwrap();
     let on_disk = ("CAUSET_DATA_DIR", directory.path().to_str().unwrap());
-    for variable in [None, Some(("CAUSET_LEVEL", "2")), Some(on_disk)] {
+    for variable in [None, Some(on_disk)] {
         let ports = ports::take_range(2);
         let mut command = cluster(&ports);
         command.envs(variable);
         let mut cluster = LocalCluster::start_with(&ports, command);
         let node = format!("--node=127.0.0.1:{}", ports.start);
-        until(TIMEOUT, "the cluster is well at that level", || {
+        until(TIMEOUT, "the cluster is well", || {
             let status = run(causet(&["status", "--json", &node]));
             let status: serde_json::Value = serde_json::from_str(&status.stdout).unwrap();
-            status["well"] == true && status["level"] == 5
+            status["well"] == true
         });
         cluster.process.kill();
         await_nothing_left(&cluster.pids, &ports);

@@ -12,6 +12,7 @@ fn demo(ports: &Range<u16>) -> Process {
     // The demo must ignore these settings, which are meant for other clusters.
     command
         .env("SHARD_COUNT", "7")
+        .env("CAUSET_LEVEL", "5")
         .env("CAUSET_SYNC", "nonsense");
     Process::spawn(command)
 }

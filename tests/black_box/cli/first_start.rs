@@ -32,10 +32,10 @@ fn a_local_cluster_starts_two_sites_with_queues_and_global_keys() {
         });
     }
     let node = format!("--node=127.0.0.1:{base}");
-    until(4 * TIMEOUT, "the cluster is well at level 5", || {
+    until(4 * TIMEOUT, "the cluster is well", || {
         let status = run(causet(&["status", "--json", &node]));
         let status: serde_json::Value = serde_json::from_str(&status.stdout).unwrap();
-        status["well"] == true && status["level"] == 5
+        status["well"] == true
     });
 
     let [mut east, mut west] = [first, first + 3].map(client);

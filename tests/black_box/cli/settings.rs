@@ -1,6 +1,6 @@
 //! An invalid setting makes the process exit at once, with a one-line error (contract §1).
 
-use crate::support::{Replica, causet, run, timeouts};
+use crate::support::{causet, run, timeouts};
 
 type Variables = &'static [(&'static str, &'static str)];
 
@@ -197,27 +197,6 @@ fn an_invalid_setting_is_reported_with_its_name_its_value_and_what_is_expected()
             "{line}should start with\n{expected}"
         );
     }
-}
-
-#[test]
-fn a_node_warns_once_of_each_obsolete_setting_that_it_was_given() {
-    let flags = [("probe-rtt-ms", "300"), ("join-session-ms", "100")];
-    let variables = [
-        ("CAUSET_PROBE_RTT_MS", "400"),
-        ("CAUSET_PROBE_PERIOD_MS", "5000"),
-    ];
-    let builder = Replica::builder().settings(&flags).variables(&variables);
-    let mut replica = builder.start();
-    replica.stop();
-    let log = replica.log();
-    for name in [
-        "--probe-rtt-ms",
-        "--join-session-ms",
-        "CAUSET_PROBE_PERIOD_MS",
-    ] {
-        assert!(log.contains(&format!("{name} has no effect")), "{log}");
-    }
-    assert_eq!(log.matches("has no effect").count(), 3, "{log}");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! `causet status` reports whether a cluster is healthy, and names the problem if it is not.
 
+use std::net::SocketAddr;
+
 use serde_json::{Value, json};
 
 use super::{await_output, scripted_node};
@@ -114,11 +116,9 @@ fn an_unreachable_node_is_reported_with_advice() {
 }
 
 /// Starts a mock replica in a cluster of three. It reports healthy links to both `peers`.
-fn serve_mock_replica(listener: Listener, peers: [String; 2]) -> Server {
-    let own = listener.address().to_string();
-    let node = |address: &String| json!({"socket-address": address, "up": true, "shard-id": "s0", "ready": true});
-    let nodes: Vec<Value> = [&own, &peers[0], &peers[1]].map(node).into();
-    let status = json!({"settled": true, "shard-count": 1, "nodes": nodes, "this-node": {"socket-address": own}});
+fn serve_mock_replica(listener: Listener, peers: [SocketAddr; 2]) -> Server {
+    let own = listener.address();
+    let status = scripted_node::shard_status(own, &[own, peers[0], peers[1]]);
     let links = peers.map(|peer| format!("causet_link_state{{peer=\"{peer}\"}} 2\n"));
     let metrics = format!(
         "{}causet_stable_age_seconds 3\ncauset_keys 7\n",
@@ -168,12 +168,12 @@ fn a_replica_that_only_the_command_reaches_is_not_reported_as_down() {
     await_output(&cluster[0], &["status", "--node", &node.url()], 0, well);
 }
 
-/// An older release has no `/status`, so the figures of its unreachable peers are missing.
+/// The node fails to gather the reports, so the figures of its unreachable peers are missing.
 #[test]
-fn unreachable_peers_of_an_older_release_are_shown_as_it_sees_them() {
+fn unreachable_peers_without_a_report_are_shown_as_the_node_sees_them() {
     let ports = ports::take_range(3);
     let node = loopback(ports.start);
-    let peers = [1, 2].map(|index| loopback(ports.start + index).to_string());
+    let peers = [1, 2].map(|index| loopback(ports.start + index));
     let _replica = serve_mock_replica(Listener::at(node), peers);
     let output = run(causet(&["status", "--node", &node.to_string()]));
     assert_eq!(output.code, Some(1), "{output:?}");

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::scripted_node::shard_status;
 use crate::support::listener::{Listener, Server};
 use crate::support::ports::{self, loopback};
 use crate::support::scripted_http::{self, Reply};
@@ -24,15 +25,8 @@ struct Mock {
 
 impl Mock {
     fn body(&self, path: &str, own: SocketAddr, peer: SocketAddr) -> String {
-        let node = |at| json!({"socket-address": at, "up": true, "shard-id": "s0", "ready": true});
         match path {
-            "/shard/status" => json!({
-                "settled": true,
-                "shard-count": 1,
-                "nodes": [node(own.min(peer)), node(own.max(peer))],
-                "this-node": {"socket-address": own},
-            })
-            .to_string(),
+            "/shard/status" => shard_status(own, &[own.min(peer), own.max(peer)]).to_string(),
             "/metrics" => format!(
                 "causet_link_state{{peer=\"{peer}\"}} 2\n\
                  causet_link_round_trip_seconds{{peer=\"{peer}\"}} 0.6\n"
@@ -41,8 +35,7 @@ impl Mock {
             _ => {
                 let is_stale =
                     self.digests_sent.fetch_add(1, Ordering::Relaxed) < self.stale_digests;
-                let clock = json!({"a:1@x": u64::from(!is_stale)});
-                json!({"domain": "0/1", "clock": clock, "floors": {}, "hash": "0"}).to_string()
+                digest(is_stale).to_string()
             }
         }
     }
@@ -54,6 +47,19 @@ impl Mock {
             Reply::new(200, body)
         })
     }
+}
+
+/// Returns the digest of a replica that has the cluster's only write, unless it is stale.
+fn digest(is_stale: bool) -> Value {
+    let writer = json!({"range": [0, 1], "member": [0, 0, 1, 1], "generation": 1});
+    let recent = if is_stale {
+        json!([])
+    } else {
+        json!([[writer, 1]])
+    };
+    let all = json!([[0, 16_383]]);
+    let slots = json!({"owned": all, "groups": [{"slots": all, "recent": recent, "stable": []}]});
+    json!({"domain": "0/1", "clock": {}, "floors": {}, "hash": "0", "slots": slots})
 }
 
 #[track_caller]

@@ -110,12 +110,12 @@ fn an_outage_and_the_recovery_are_reported() {
 }
 
 #[test]
-fn a_node_of_a_release_without_watches_is_named() {
-    let node = scripted_node::without_routes();
+fn a_server_without_the_route_is_named() {
+    let node = scripted_node::responding(404, r#"{"error":"No such route"}"#);
     let output = run(causet(&["watch", "--node", &node.url()])).expect_code(1);
     let line = output.last_stderr_line();
     assert!(
-        line.contains(&node.url()) && line.contains("has no watches"),
+        line.contains(&node.url()) && line.contains("No such route"),
         "{line}"
     );
 }

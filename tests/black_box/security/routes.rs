@@ -79,7 +79,6 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
             "/level",
             Allowed::Callers(&["monitor", "admin", "writer", "neighbour"]),
         ),
-        Route::RaiseLevel => ("PUT", "/level", ADMIN),
         Route::DismissLosses => ("DELETE", "/losses", ADMIN),
         Route::TakeOver => ("PUT", "/redis/take-over", ADMIN),
         Route::BatchGet => (

@@ -29,8 +29,8 @@ fn the_default_output_has_the_worst_figures_and_the_links_that_are_not_steady() 
     let expected = "\
 well: 4 of 4 replicas are up and agree
 
-REPLICA     STATE  MAX-RTT  MAX-LAG  LEVEL
-10.0.0.1:1  up     250 ms   12 s     1
+REPLICA     STATE  MAX-RTT  MAX-LAG
+10.0.0.1:1  up     250 ms   12 s
 10.0.0.2:1  up
 10.0.0.3:1  up
 10.0.0.4:1  up

@@ -36,10 +36,10 @@ well: 3 of 3 replicas are up and agree
 warning: 1 link is not encrypted, such as between 10.0.0.2:1 and 10.0.0.3:1; put the secret first \
 in the --cluster-secret-file of every node
 
-REPLICA     STATE  ENCRYPTED  LEVEL
-10.0.0.1:1  up     2/2        1
-10.0.0.2:1  up     1/2        1
-10.0.0.3:1  up     1/2        1
+REPLICA     STATE  ENCRYPTED
+10.0.0.1:1  up     2/2
+10.0.0.2:1  up     1/2
+10.0.0.3:1  up     1/2
 ";
     assert_eq!(text_of(&snapshot, LinkDetail::Unsteady), expected);
     let json = as_json(&snapshot, &Diagnosis::of(&snapshot));

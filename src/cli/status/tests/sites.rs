@@ -14,9 +14,9 @@ causet_redis_home{scope="global",home="10.0.0.2:1"} 1"#,
     let snapshot = cluster_of(2, |n| metrics[n].to_owned());
     let text = text_of(&snapshot, LinkDetail::Unsteady);
     let expected = "
-REPLICA     STATE  LEVEL  SITE
-10.0.0.1:1  up     1      east
-10.0.0.2:1  up     1      west
+REPLICA     STATE  SITE
+10.0.0.1:1  up     east
+10.0.0.2:1  up     west
 
 Redis home of site east: 10.0.0.1:1
 Redis home of site west: none yet

@@ -27,14 +27,11 @@ fn warnings(zones: &str, shards: u32) -> Vec<String> {
 #[test]
 fn zones_are_shown_only_if_some_replica_has_one() {
     let without = text_of(&zoned("--", 1), LinkDetail::Unsteady);
-    assert!(
-        without.contains("\nREPLICA     STATE  LEVEL\n"),
-        "{without}"
-    );
+    assert!(without.contains("\nREPLICA     STATE\n"), "{without}");
     let snapshot = zoned("a-?", 1);
     let text = text_of(&snapshot, LinkDetail::Unsteady);
-    let table = "REPLICA     STATE  ZONE    LEVEL\n10.0.0.1:1  up     a       1\n\
-                 10.0.0.2:1  up     (none)  1\n10.0.0.3:1  up\n";
+    let table = "REPLICA     STATE  ZONE\n10.0.0.1:1  up     a\n\
+                 10.0.0.2:1  up     (none)\n10.0.0.3:1  up\n";
     assert!(text.ends_with(table), "{text}");
     let json = as_json(&snapshot, &Diagnosis::of(&snapshot));
     assert_eq!(json["replicas"][0]["zone"], "a");

@@ -62,7 +62,7 @@ fn service_errors() -> impl IntoIterator<Item = ServiceError> {
     every![ServiceError:
         Invalid(InvalidRequest::KeyTooLong),
         Refused(ClientRefusal::Starting), ShardDown(ShardId(0)), DataDoesNotFit(Box::new(shortfall)),
-        NoSnapshot, OutdatedOwners(Vec::new()),
+        NoSnapshot,
         TooManyWatchers, NoOwnerAvailable, ForwardUnanswered, ActorStopped, NoSuchShard,
         NotInView, ViewFull, SelfForgotten, InAnotherShard, TooFewNodes, ReshardSuperseded,
         TakeoverRefused(TakeoverRefusal::NoSite),
@@ -73,7 +73,7 @@ fn client_refusals() -> impl IntoIterator<Item = ClientRefusal> {
     every![ClientRefusal:
         UnmetDependencies { missing: Dependencies::default(), on_their_way: false },
         Starting, Removed, Stopping, Paused, Moved, ClockSkew { ahead_ms: 1 }, StoreFull, Evicting,
-        DiskHung, ValuesTooLarge(1), LevelBlocked(Vec::new()), Overloaded, LongSpan,
+        DiskHung, ValuesTooLarge(1), Overloaded, LongSpan,
     ]
 }
 
@@ -95,7 +95,7 @@ fn public_errors() -> Vec<ApiError> {
         BodyWithoutLength, BodyTimeout, BodyIncomplete(String::new()),
         PreconditionFailed(""), UnsupportedPrecondition,
         MalformedBatch(String::new()), EntryNotGranted(String::new()),
-        MalformedPatch(String::new()), MalformedForce(String::new()), MalformedLevel, LevelNotLowered,
+        MalformedPatch(String::new()), MalformedForce(String::new()),
         NoRoomForEvictable, MalformedSite,
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),

@@ -36,7 +36,7 @@ pub(super) async fn of(at: &Destination, keys: &[&str]) -> Vec<Option<bool>> {
         Err(_) => {}
     }
     // The batch has failed, so the keys are read one by one. A batch fails if the values are too
-    // large for one response, or if the node runs release 0.1.0, which has no batch reads.
+    // large for one response.
     let mut found = Vec::new();
     for key in keys {
         let get = KeyRequest::new(Method::GET, key);

@@ -9,7 +9,6 @@ use hyper::Method;
 
 use self::grants::WriteGrants;
 use super::destination::Destination;
-use super::destination::capacity::Capacity;
 use super::destination::limit::{Limit, Quantity};
 use super::destination::probe::{ProbeError, Prober};
 use super::entry::ImportEntry;
@@ -37,17 +36,16 @@ pub(super) async fn predict_all(
     report: &mut Report,
 ) -> Result<(), String> {
     let is_absent = absence.is_some();
-    let capacity = if is_absent {
-        Capacity::assumed()
-    } else {
-        Capacity::unknown()
-    };
+    let mut body_bytes = Limit::unknown(Quantity::BodyBytes);
+    if is_absent {
+        body_bytes.assume(Limits::default().body_max_bytes);
+    }
     let destination = Destination {
         client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials),
         node: target.node.clone(),
         only_missing: kept.is_some(),
         merges: kept.is_some_and(|it| it.merges),
-        capacity: Rc::new(capacity),
+        body_bytes: Rc::new(body_bytes.into()),
     };
     let mut predictor = Predictor::new(target, &destination, absence);
     while !pending.is_done() {

@@ -232,9 +232,9 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
         ttl,
         is_value_omitted: members.get("value")?.is_none(),
         dropped: dropped.map(|name| members.describe(name)).collect(),
-        // An older node exports a counter's initial value as an increment with a reserved ID. That
-        // ID is dropped here: an initial value does not count while the key has a value from a PUT,
-        // and the import writes the counter with a PUT.
+        // An export of an earlier release may hold a counter's initial value as an increment with a
+        // reserved ID. That ID is dropped here: an initial value does not count while the key has a
+        // value from a PUT, and the import writes the counter with a PUT.
         ids: ids
             .into_iter()
             .flatten()

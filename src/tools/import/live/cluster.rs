@@ -83,10 +83,6 @@ impl ClusterSession {
         }
     }
 
-    pub(super) fn destination(&self) -> &Destination {
-        &self.destination
-    }
-
     /// True if one request can carry writes of this size to `key`.
     pub(super) async fn has_room_for(&self, key: &str, bytes: usize) -> Result<bool, String> {
         if bytes <= REQUEST_BYTES {

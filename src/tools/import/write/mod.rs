@@ -3,7 +3,7 @@
 //!
 //! An entry gets requests of its own if it is large, has increment IDs or ordered members, or was
 //! not written by its batch. Only these individual requests are retried and report the exact reason
-//! for a refusal. They also work with nodes whose release has no batch writes.
+//! for a refusal.
 
 mod batches;
 pub(super) mod kept;
@@ -21,7 +21,7 @@ use tokio::task::coop::consume_budget;
 use self::batches::{Batch, Written};
 use self::kept::KeptKeys;
 use super::destination::Destination;
-use super::destination::capacity::Capacity;
+use super::destination::limit::{Limit, Quantity};
 use super::entry::ImportEntry;
 use super::entry::collection::is_sorted_set;
 use super::input::records::Place;
@@ -52,7 +52,7 @@ pub(super) async fn write_all(
             node: target.node.clone(),
             only_missing: kept.is_some(),
             merges: kept.is_some_and(|it| it.merges),
-            capacity: Rc::new(Capacity::unknown()),
+            body_bytes: Rc::new(Limit::unknown(Quantity::BodyBytes).into()),
         },
         kept,
         tasks: JoinSet::new(),

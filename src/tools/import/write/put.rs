@@ -124,18 +124,16 @@ async fn unread_refusal(
     }
 }
 
-/// True if a write has reached fewer replicas than the node's `--replicas` asks for. An older node
-/// omits `replicas-requested`, and reports `replicas` only if at least 2 were requested, so 2 is
-/// assumed.
+/// True if a write has reached fewer replicas than the node's `--replicas` asks for.
 pub(crate) fn lacks_copies(response: &Response) -> bool {
     #[derive(Deserialize)]
     #[serde(rename_all = "kebab-case")]
     struct Copies {
         replicas: usize,
-        replicas_requested: Option<usize>,
+        replicas_requested: usize,
     }
     let copies = serde_json::from_str::<Copies>(&response.body);
-    copies.is_ok_and(|it| it.replicas < it.replicas_requested.unwrap_or(2))
+    copies.is_ok_and(|it| it.replicas < it.replicas_requested)
 }
 
 fn refusal(entry: &ImportEntry, response: &Response) -> PutResult {

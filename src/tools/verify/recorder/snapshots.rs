@@ -95,7 +95,7 @@ fn parse(response: &Response, keys: usize) -> Result<Body, RequestResult> {
     let body = serde_json::from_str::<Body>(&response.body).ok();
     match (response.status, body) {
         (200, Some(body)) if body.results.len() == keys => Ok(body),
-        // A release without batches responds with 404.
+        // A store without batches responds with 404.
         (404 | 503, _) => Err(RequestResult::Refused),
         (status, _) => Err(RequestResult::Unexpected(status)),
     }

@@ -2,14 +2,10 @@
 
 use std::fs;
 
-use serde_json::json;
-
 use super::{assert_same, entries, many};
-use crate::cli::scripted_node;
 use crate::support::files::{path_in, read_files, temp_dir};
 use crate::support::name_server::{Mode, NameServer};
 use crate::support::proxy::Proxy;
-use crate::support::scripted_http::Reply;
 use crate::support::tools::require_program;
 use crate::support::{
     Cluster, Finished, Process, Replica, ReplicaBuilder, TIMEOUT, causet, ports, run, slots,
@@ -170,17 +166,6 @@ fn an_export_through_a_removed_replica_is_complete() {
     removed.expect_status(200);
     write_many(&cluster[1]);
     assert_complete(&cluster[0].cli(&["export"]));
-}
-
-#[test]
-fn an_earlier_version_is_exported_with_a_warning() {
-    let server =
-        scripted_node::exporting(|| Reply::new(200, "{\"key\":\"k\",\"value\":1}\n{\"end\":1}\n"));
-    let node = server.address().to_string();
-    let export = run(causet(&["export", "--node", &node]));
-    assert_same(&entries(&export), &[("k".to_owned(), json!(1))].into());
-    let warning = format!("{node} runs an earlier version");
-    assert!(export.stderr.contains(&warning), "{}", export.stderr);
 }
 
 mod long {

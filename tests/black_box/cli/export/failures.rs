@@ -8,7 +8,6 @@ use super::{failure, import, lines, many};
 use crate::cli::{redirect, scripted_node};
 use crate::support::files::{path_in, read_files, temp_dir};
 use crate::support::listener::Listener;
-use crate::support::scripted_http::Reply;
 use crate::support::tools::require_program;
 use crate::support::{
     Cluster, Finished, Process, Replica, Request, Signal, TIMEOUT, causet, run, until,
@@ -89,11 +88,8 @@ fn a_kill_ends_an_export_with_half_a_line() {
     const LINE: &str = "{\"key\":\"k\",\"value\":1}\n";
     // The node stalls in its second line, so the export has written all that it can when it is
     // killed.
-    let node = scripted_node::exporting(|| {
-        Reply::raw(format!(
-            "HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n{LINE}{{"
-        ))
-    });
+    let replica = Replica::start();
+    let node = scripted_node::stalling_export(&replica, format!("{LINE}{{"));
     let (mut export, mut output) = Process::spawn_piped(causet(&["export", "--node", &node.url()]));
     output.read_exact(&mut [0]).unwrap();
     export.kill();

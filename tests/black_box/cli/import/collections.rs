@@ -5,8 +5,7 @@ use std::ops::Range;
 use serde_json::{Value, json};
 
 use super::{assert_says, contents, gzip, import};
-use crate::support::files::temp_dir;
-use crate::support::redis::{self, Client, TwoSites};
+use crate::support::redis::{self, Client};
 use crate::support::{Replica, Request, TIMEOUT};
 
 /// With this limit, no request or response holds a whole collection.
@@ -214,23 +213,6 @@ fn a_collection_that_does_not_fit_leaves_its_key_unchanged() {
         );
     }
     Client::of(&node).expect("HGETALL wide", "[a 1]");
-}
-
-#[test]
-fn level_3_refuses_sorted_sets_and_large_collections_with_the_remedy() {
-    let dir = temp_dir();
-    let sites = TwoSites::at_level_3(&dir);
-    let node = &sites.cluster[0];
-    for flags in [&["--dry-run"][..], &[]] {
-        let output = import(node, flags, wide_hash(130) + SORTED_SET).expect_code(1);
-        assert_says(&output, "a sorted set needs level 4");
-        assert_says(
-            &output,
-            "this size needs level 4, and the cluster has level 3",
-        );
-    }
-    assert_eq!(node.fetch("/kvs").json()["keys"], json!([]));
-    assert_eq!(node.level(), 3);
 }
 
 #[test]

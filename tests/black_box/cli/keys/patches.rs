@@ -133,12 +133,12 @@ fn a_token_that_may_only_write_counts_but_sees_no_counter() {
 }
 
 #[test]
-fn a_node_without_patches_is_named() {
-    let old = scripted_node::responding(405, r#"{"error":"Method not allowed"}"#);
-    let output = Fixture::new().run(&["increment", "n", "--node", &old.url()]);
+fn a_server_that_refuses_the_method_is_named() {
+    let node = scripted_node::responding(405, r#"{"error":"Method not allowed"}"#);
+    let output = Fixture::new().run(&["increment", "n", "--node", &node.url()]);
     let stderr = output.expect_code(1).stderr;
     assert!(
-        stderr.contains("upgraded") && stderr.contains(&old.url()),
+        stderr.contains("Method not allowed") && stderr.contains(&node.url()),
         "{stderr}"
     );
 }

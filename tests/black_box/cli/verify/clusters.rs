@@ -3,7 +3,7 @@
 use causet::checker::{check, text};
 
 use super::{spawn_verify, verdict};
-use crate::support::directories::upgraded_cluster_in;
+use crate::support::directories::cluster_in;
 use crate::support::files::{path_in, temp_dir};
 use crate::support::workloads::{
     VERIFY_FLAGS, VERIFY_STARTED, await_requests, finish_verify, key_requests,
@@ -21,7 +21,7 @@ fn spawn_against(cluster: &Cluster, flags: &[&str]) -> Process {
     spawn_verify(&[&["--nodes", &nodes(cluster)], &VERIFY_FLAGS[..], flags].concat())
 }
 
-const CLAIMS: [&str; 10] = [
+const CLAIMS: [&str; 11] = [
     "causal convergence",
     "read your writes",
     "monotonic reads",
@@ -32,24 +32,19 @@ const CLAIMS: [&str; 10] = [
     "replicas converged",
     "every node caught up",
     "no write lost",
+    "counters and sets",
 ];
 
 #[test]
 fn a_cluster_passes_and_the_history_file_can_be_checked_again() {
     slots::HEAVY.take_slot();
     let dir = temp_dir();
-    let cluster = upgraded_cluster_in(&dir, 3);
+    let cluster = cluster_in(&dir, 3, &[]);
     let path = path_in(&dir, "history");
     let run = spawn_against(&cluster, &["--history", &path]);
     let output = finish_verify(run, 600, || key_requests(cluster.iter())).expect_code(0);
     for claim in CLAIMS {
         assert_eq!(verdict(&output, claim), "held", "{claim}");
-    }
-    let skipped = verdict(&output, "counters and sets");
-    assert!(skipped.starts_with("skipped: the cluster is at level 1"));
-    assert!(skipped.contains("--patches always"), "{skipped}");
-    for replica in cluster.iter() {
-        assert_eq!(replica.level(), 1);
     }
     assert!(output.stderr.ends_with("checking\n"), "{}", output.stderr);
     let history = text::read(&std::fs::read_to_string(&path).unwrap()).unwrap();

@@ -35,6 +35,10 @@ impl PatchedKeys {
         body: &Value,
     ) -> (u16, Value) {
         if method == "PATCH" {
+            let changes = ["increment", "add", "remove"];
+            if changes.iter().all(|it| body[it].is_null()) {
+                return (400, json!({"error": "Patch is malformed"}));
+            }
             self.patches += 1;
             let (is_applied, is_open) = match (fault, self.patches % 4) {
                 (PatchFault::OpenOutcomes, turn @ (0 | 2)) => (turn == 0, true),

@@ -25,10 +25,7 @@ pub(crate) enum Fault {
     RefusesMetadata,
     /// Every second request gets status 503 if it carries metadata.
     RefusesAtTimes,
-    /// The token may not read the level, as in 0.2.0 without the grant monitor.
-    DeniesLevel,
-    /// The store is at level 2, and has this fault in its counters and sets. With any other fault,
-    /// it is a release without levels.
+    /// The store has this fault in its counters and sets. With any other fault, it lacks PATCH.
     Patches(PatchFault),
 }
 
@@ -94,12 +91,7 @@ impl State {
         let body = &serde_json::from_slice(&request.body).unwrap_or_default();
         let is_patched = path.contains("-counter") || path.contains("-set");
         match fault {
-            Fault::Patches(_) if path == "/level" => (200, json!({"level": 2})),
             Fault::Patches(fault) if is_patched => self.patched.respond(fault, method, path, body),
-            Fault::DeniesLevel if path == "/level" => {
-                (403, json!({"error": "Token does not grant this request"}))
-            }
-            _ if path == "/level" => (404, json!({"error": "No such route"})),
             _ if method == "PATCH" => (405, json!({"error": "Method not allowed"})),
             _ => self.respond(fault, request, body),
         }

@@ -1,4 +1,4 @@
-//! `causet verify` checks counters and sets, and raises no cluster's level unless it is told to.
+//! `causet verify` checks counters and sets, unless the store lacks PATCH.
 
 use causet::checker::{check, text};
 
@@ -74,22 +74,26 @@ fn a_replica_with_other_counts_disagrees() {
 }
 
 #[test]
-fn no_patch_is_sent_beside_a_release_without_levels_or_on_request() {
-    let new = Fault::Patches(PatchFault::DropsPatches);
-    let old = Fault::LosesDataAt(u64::MAX);
+fn no_patch_is_sent_beside_a_node_without_patches_or_on_request() {
+    let patching = Fault::Patches(PatchFault::DropsPatches);
+    let plain = Fault::LosesDataAt(u64::MAX);
     let run = |faults: &[Fault], mode: &str| {
         let flags = [&VERIFY_FLAGS[..], &["--keys=2", "--patches", mode]].concat();
         MockStore::start(faults).verify(150, &flags)
     };
     for (faults, mode, reason) in [
-        (&[new, old][..], "auto", "the cluster is at level 1"),
-        (&[new], "never", "--patches is never"),
+        (
+            &[patching, plain][..],
+            "auto",
+            "a node does not support PATCH",
+        ),
+        (&[patching], "never", "--patches is never"),
     ] {
         let output = run(faults, mode).expect_code(0);
         let skipped = format!("skipped: {reason}");
         assert!(verdict(&output, ALL).starts_with(&skipped), "{output:?}");
     }
-    let output = run(&[old], "always").expect_code(1);
+    let output = run(&[plain], "always").expect_code(1);
     assert_eq!(verdict(&output, ALL), "not tested");
     let inconclusive = "causet: inconclusive: no PATCH was acknowledged";
     assert!(output.last_stderr_line().starts_with(inconclusive));
@@ -108,19 +112,12 @@ fn a_token_for_the_test_keys_alone_checks_counters_and_sets() {
     assert!(output.number_before("increments") > 0, "{}", output.stdout);
 }
 
-#[test]
-fn a_token_that_may_not_read_the_level_sends_no_patch_and_the_report_says_so() {
-    let store = MockStore::start(&[Fault::DeniesLevel]);
-    let output = store.verify(200, &VERIFY_FLAGS).expect_code(0);
-    assert!(verdict(&output, ALL).contains("--monitor"), "{output:?}");
-}
-
 mod long {
     use super::*;
 
     #[test]
     #[ignore = "second tier"]
-    fn a_sharded_cluster_passes_once_its_level_is_raised_and_keeps_no_key() {
+    fn a_sharded_cluster_passes_and_keeps_no_key() {
         slots::HEAVY.take_slot();
         let dir = temp_dir();
         let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);

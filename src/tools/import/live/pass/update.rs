@@ -114,9 +114,7 @@ async fn write_large(
     let mut claimed = Instant::now();
     while let Some(page) = pages.next().await? {
         let writes = match latest {
-            None => {
-                writes::replace(cluster.destination(), key, update.found, original, &page).await
-            }
+            None => writes::replace(key, update.found, original, &page),
             Some(version) => vec![writes::append(key, version, original, &page)],
         };
         if !fits(cluster, key, &writes).await? {
@@ -162,9 +160,7 @@ async fn write_small(
     } in updates
     {
         let writes = match goal {
-            Goal::Small(original, page) => {
-                writes::replace(cluster.destination(), key, *found, original, page).await
-            }
+            Goal::Small(original, page) => writes::replace(key, *found, original, page),
             _ => found.iter().map(|it| writes::delete(key, *it)).collect(),
         };
         writes_by_key.push(fits(cluster, key, &writes).await?.then_some(writes));
