@@ -51,21 +51,13 @@ impl Cluster {
     pub(crate) fn behind_proxy(
         builders: impl IntoIterator<Item = ReplicaBuilder>,
     ) -> (Self, Proxy) {
-        Self::behind_proxy_by(Self::spawn, builders)
-    }
-
-    /// Like [`Cluster::behind_proxy`], with another way to start, such as [`Cluster::upgraded`].
-    pub(crate) fn behind_proxy_by(
-        start: fn(Vec<ReplicaBuilder>) -> Self,
-        builders: impl IntoIterator<Item = ReplicaBuilder>,
-    ) -> (Self, Proxy) {
         let builders: Vec<_> = builders
             .into_iter()
             .map(|it| it.at(OUTER, Some(INNER)))
             .collect();
         let ports = builders.iter().map(|builder| builder.address().port());
         let proxy = Proxy::between(OUTER.into(), INNER.into(), ports);
-        let cluster = start(builders);
+        let cluster = Self::spawn(builders);
         cluster.await_connected();
         (cluster, proxy)
     }
@@ -78,45 +70,6 @@ impl Cluster {
         Self {
             replicas: builders.into_iter().map(spawn).collect(),
         }
-    }
-
-    /// Starts a cluster at level 1, as an upgrade leaves it, and waits until it is connected. The
-    /// first replica must have a data directory: it restarts with a write before the others start.
-    pub(crate) fn upgraded(builders: Vec<ReplicaBuilder>) -> Self {
-        let view: Vec<String> = builders.iter().map(|it| it.address().to_string()).collect();
-        let mut builders = builders.into_iter().map(|it| it.view(view.join(",")));
-        let mut first = builders.next().expect("a first replica").start();
-        first
-            .delete("before", &first.create("before", "0"))
-            .expect_status(200);
-        first.stop();
-        first.restart();
-        let others = builders.map(ReplicaBuilder::spawn);
-        let cluster = Self {
-            replicas: [first].into_iter().chain(others).collect(),
-        };
-        cluster.await_connected();
-        cluster
-    }
-
-    /// Waits until every replica is at this level.
-    pub(crate) fn await_level(&self, level: u64) {
-        until(TIMEOUT, "all replicas are at the level", || {
-            self.iter().all(|it| it.level() == level)
-        });
-    }
-
-    /// Waits until a new cluster has taken its level, which is 4 if a node runs 0.5.0.
-    #[track_caller]
-    pub(crate) fn await_highest_level(&self) {
-        until(
-            TIMEOUT,
-            "all replicas have the level of a new cluster",
-            || {
-                let first = self[0].level();
-                first >= 4 && self.iter().all(|it| it.level() == first)
-            },
-        );
     }
 
     pub(crate) fn iter(&self) -> std::slice::Iter<'_, Replica> {

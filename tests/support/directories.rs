@@ -21,13 +21,22 @@ pub(crate) fn cluster_in(dir: &TempDir, count: usize, settings: &[(&str, &str)])
     cluster
 }
 
-/// Like [`cluster_in`], for a cluster that is [at level 1](Cluster::upgraded).
-pub(crate) fn upgraded_cluster_in(dir: &TempDir, count: usize) -> Cluster {
-    Cluster::upgraded(
-        (0..count)
-            .map(|n| persistent(&path_in(dir, &n.to_string())))
-            .collect(),
-    )
+/// Copies the data directory `name` of a fixture into `dir`, and returns the path of the copy.
+pub(crate) fn copy_of(fixture: &str, name: &str, dir: &TempDir) -> String {
+    let copy = path_in(dir, name);
+    fs::create_dir(&copy).unwrap();
+    for entry in fs::read_dir(fixture_path(fixture).join(name)).unwrap() {
+        let entry = entry.unwrap();
+        fs::copy(entry.path(), Path::new(&copy).join(entry.file_name())).unwrap();
+    }
+    copy
+}
+
+/// Returns the path of a folder in `tests/fixtures/`.
+pub(crate) fn fixture_path(fixture: &str) -> PathBuf {
+    [env!("CARGO_MANIFEST_DIR"), "tests/fixtures", fixture]
+        .iter()
+        .collect()
 }
 
 /// Returns the storage format of a data directory.

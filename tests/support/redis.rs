@@ -10,17 +10,13 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::endpoint::Stream;
-use super::files::{TempDir, path_in};
 use super::proxy::Proxy;
-use super::requests::raise_level_to;
-use super::{
-    Cluster, Endpoint, Replica, ReplicaBuilder, Request, TIMEOUT, eventually, ports, timeouts,
-};
+use super::{Cluster, Endpoint, Replica, ReplicaBuilder, TIMEOUT, eventually, ports, timeouts};
 
 /// Database 1 is a cache, and database 2 takes the commands that each replica decides by itself.
 pub(crate) const DATABASES: &[(&str, &str)] = &[("evict", "redis/1/"), ("redis-local", "redis/2/")];
 
-/// At level 4, the port tries to compress strings of this size or more.
+/// The port tries to compress strings of this size or more.
 pub(crate) const COMPRESSED_MIN_BYTES: usize = 2_048;
 
 /// Prepares a node whose Redis port follows its HTTP port.
@@ -45,19 +41,6 @@ pub(crate) fn sharded(settings: &[(&str, &str)]) -> Cluster {
             .collect(),
     );
     cluster.await_connected();
-    cluster.await_highest_level();
-    cluster
-}
-
-/// Starts four nodes in two shards, as an upgrade from 0.4.0 leaves them.
-pub(crate) fn sharded_at_level_3(dir: &TempDir, settings: &[(&str, &str)]) -> Cluster {
-    let nodes = ["0", "1", "2", "3"].map(|name| {
-        node(settings).settings(&[("shard-count", "1"), ("data-dir", &path_in(dir, name))])
-    });
-    let cluster = Cluster::upgraded(nodes.into());
-    cluster.await_level(3);
-    let reshard = Request::new("PUT", "/shard/reshard").body(r#"{"shard-count":2}"#);
-    cluster[0].request(&reshard).expect_status(200);
     cluster
 }
 
@@ -75,7 +58,6 @@ pub(crate) fn site(count: usize, settings: &[(&str, &str)]) -> Cluster {
 pub(crate) fn site_of(nodes: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
     let cluster = Cluster::spawn(nodes.into_iter().collect());
     cluster.await_connected();
-    cluster.await_highest_level();
     await_home(&cluster);
     cluster
 }
@@ -156,25 +138,9 @@ impl TwoSites {
 
     /// Starts the sites with the test's own [`timeouts`]. By default, no silence breaks their link.
     pub(crate) fn with_settings(settings: &[(&str, &str)]) -> Self {
-        let (cluster, proxy) =
-            Cluster::behind_proxy((0..2).map(|_| Self::site().settings(settings)));
-        // With an earlier `CAUSET_TEST_BINARY`, a test must fail at a wrong answer, and not here.
-        let is_known = |it: &_| cluster[0].request(&raise_level_to(*it)).status != 400;
-        cluster.await_level([5, 4].into_iter().find(is_known).unwrap_or(3));
+        let site = || node(DATABASES).settings(timeouts::QUICK_RECOVERY);
+        let (cluster, proxy) = Cluster::behind_proxy((0..2).map(|_| site().settings(settings)));
         Self { cluster, proxy }
-    }
-
-    /// Starts the sites as an upgrade from 0.4.0 leaves them.
-    pub(crate) fn at_level_3(dir: &TempDir) -> Self {
-        timeouts::detect_silence();
-        let nodes = ["0", "1"].map(|it| Self::site().settings(&[("data-dir", &path_in(dir, it))]));
-        let (cluster, proxy) = Cluster::behind_proxy_by(Cluster::upgraded, nodes);
-        cluster.await_level(3);
-        Self { cluster, proxy }
-    }
-
-    fn site() -> ReplicaBuilder {
-        node(DATABASES).settings(timeouts::QUICK_RECOVERY)
     }
 
     pub(crate) fn clients(&self, database: u8) -> [Client; 2] {

@@ -413,12 +413,6 @@ impl Replica {
         self.request(&requests::patch(key, members, metadata).waiting())
     }
 
-    #[track_caller]
-    pub(crate) fn level(&self) -> u64 {
-        let body = self.fetch("/level").expect_status(200).json();
-        body["level"].as_u64().expect("a level is a number")
-    }
-
     /// Asks this replica to add (PUT) or remove (DELETE) the node at `address`, through `/view`.
     #[track_caller]
     pub(crate) fn change_view(&self, method: &str, address: &str) -> Response {

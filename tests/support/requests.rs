@@ -17,14 +17,6 @@ pub(crate) fn patch(key: &str, members: &str, metadata: &Metadata) -> Request {
     Request::new("PATCH", &format!("/kvs/{key}")).body(body)
 }
 
-pub(crate) fn raise_level() -> Request {
-    raise_level_to(2)
-}
-
-pub(crate) fn raise_level_to(level: u64) -> Request {
-    Request::new("PUT", "/level").json(&json!({"level": level}))
-}
-
 pub(crate) fn forced_delete(key: &str, metadata: &Metadata) -> Request {
     let body = format!(r#"{{"force":true,"causal-metadata":{}}}"#, metadata.text());
     Request::new("DELETE", &format!("/kvs/{key}")).body(body)

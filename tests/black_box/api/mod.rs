@@ -20,7 +20,7 @@ mod long_keys;
 mod metadata;
 mod overload;
 mod parked_requests;
-pub(crate) mod patches;
+mod patches;
 mod reformatted_metadata;
 mod results;
 mod retries;

@@ -1,16 +1,13 @@
 //! `PATCH /kvs/KEY`: counters, fields and sets, whose concurrent changes merge (contract §2).
 
+mod availability;
 mod clusters;
 mod deadlines;
-mod level;
 mod refusals;
 mod resets;
 mod values;
 
 use crate::support::{Metadata, Replica, Response};
-
-/// The error of a request that needs level 2 while a member is down or runs an older release.
-pub(crate) const LEVEL_BLOCKED: &str = "Nodes must be up and upgraded to raise the level";
 
 const INCREMENT: &str = r#""increment":1"#;
 

@@ -13,8 +13,10 @@ use crate::support::listener::{Listener, Server};
 use crate::support::metadata::Metadata;
 use crate::support::replica::Replica;
 use crate::support::scripted_http::Reply;
-use crate::support::waiting::{TIMEOUT, always, now, until};
+use crate::support::waiting::{TIMEOUT, always, eventually, now, until};
 use crate::support::{ports, secured_mode};
+
+const UPGRADE_STEP: &str = "upgrade it to 0.7.0 first";
 
 /// Starts a server that answers the first bytes of each connection, and then closes it. `respond`
 /// gets the server's address and those bytes.
@@ -46,13 +48,56 @@ fn earlier_release(_: &str, request: &[u8]) -> Vec<u8> {
     }
 }
 
-fn later_release(own: &str, _: &[u8]) -> Vec<u8> {
-    let mut hello = hello(own, own);
-    hello.versions = VersionRange {
-        oldest: 200,
-        latest: 201,
-    };
+fn hello_with_versions(from: &str, to: &str, oldest: u8, latest: u8) -> Vec<u8> {
+    let mut hello = hello(from, to);
+    hello.versions = VersionRange { oldest, latest };
     hello.encode()
+}
+
+fn later_release(own: &str, _: &[u8]) -> Vec<u8> {
+    hello_with_versions(own, own, 200, 201)
+}
+
+fn hello_of_0_6_0(from: &str, to: &str) -> Vec<u8> {
+    hello_with_versions(from, to, 7, 12)
+}
+
+/// Waits for a line of the log that has `subject` and the step for the operator.
+#[track_caller]
+fn await_upgrade_step(replica: &Replica, subject: &str) {
+    eventually(TIMEOUT, "the log names the step", || {
+        let log = replica.log();
+        let has_both = |it: &str| it.contains(subject) && it.contains(UPGRADE_STEP);
+        log.lines().any(has_both).ok_or(log)
+    });
+}
+
+#[test]
+fn a_peer_of_0_6_0_that_answers_is_refused_and_the_log_names_the_step() {
+    secured_mode::without_security();
+    let server = mock_peer(|own, _| hello_of_0_6_0(own, own));
+    let peer = server.address().to_string();
+    let replica = Replica::builder().view(&peer).spawn();
+    await_upgrade_step(&replica, &peer);
+    replica.fetch("/ready").expect_status(503);
+    assert_eq!(replica.steady_links(), 0);
+    let series = format!(r#"causet_peer_incompatible{{peer="{peer}"}}"#);
+    until(TIMEOUT, "the peer counts as incompatible", || {
+        replica.metrics().value(&series) > Some(0.5)
+    });
+}
+
+#[test]
+fn a_peer_of_0_6_0_that_dials_is_refused_and_the_log_names_the_step() {
+    secured_mode::without_security();
+    let replica = Replica::start();
+    let peer = ports::unused_address();
+    let answer = send_until_closed(&replica, &hello_of_0_6_0(&peer, &replica.name()));
+    let answer = Hello::decode(&answer[Hello::HEAD_BYTES..]).unwrap();
+    assert_eq!(answer.generation, Generation::UNKNOWN, "a refusal");
+    assert_eq!(answer.versions.oldest, 13);
+    await_upgrade_step(&replica, "refused a link");
+    assert_eq!(replica.view(), [replica.name()]);
 }
 
 /// Otherwise a rolling upgrade would replace one replica after another by an empty one.
@@ -64,7 +109,11 @@ fn an_empty_node_that_meets_only_another_protocol_version_stays_not_ready_and_sa
     let replicas = peers
         .each_ref()
         .map(|peer| Replica::builder().view(peer).spawn());
-    for ((peer, replica), reason) in peers.iter().zip(&replicas).zip(["older", "200 to 201"]) {
+    for ((peer, replica), reason) in peers
+        .iter()
+        .zip(&replicas)
+        .zip([UPGRADE_STEP, "200 to 201"])
+    {
         let complaint = format!("{peer} is incompatible");
         until(TIMEOUT, "the log names the peer", || {
             replica.log().contains(&complaint)
@@ -96,14 +145,16 @@ fn an_unrelated_http_server_in_the_view_is_named_in_the_log_and_does_not_block_t
     });
 }
 
-/// Sends `bytes` on a new connection, and returns once the replica has closed it.
-fn send_until_closed(replica: &Replica, bytes: &[u8]) {
+/// Sends `bytes` on a new connection, and returns the answer once the replica has closed it.
+fn send_until_closed(replica: &Replica, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(replica.address()).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(bytes).unwrap();
-    if let Err(error) = stream.read_to_end(&mut Vec::new()) {
+    let mut answer = Vec::new();
+    if let Err(error) = stream.read_to_end(&mut answer) {
         assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
     }
+    answer
 }
 
 #[test]

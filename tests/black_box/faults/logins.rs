@@ -68,7 +68,6 @@ mod long {
         let nodes = (0..4)
             .map(|n| persistent(&path_in(&dir, &n.to_string())).settings(&[("shard-count", "1")]));
         let (mut cluster, proxy) = Cluster::behind_proxy(nodes);
-        cluster.await_highest_level();
         let kinds = ["at-0", "at-1", "ended-0", "ended-1", "idle"];
         let logins = kinds
             .into_iter()

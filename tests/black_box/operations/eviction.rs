@@ -1,10 +1,10 @@
 //! Stores that are full of evictable keys.
 
-use std::env;
 use std::ops::Range;
 
 use serde_json::{Value, json};
 
+use super::earlier_release::earlier;
 use crate::support::directories::persistent;
 use crate::support::events::Watcher;
 use crate::support::files::{path_in, temp_dir};
@@ -167,8 +167,7 @@ fn status_warns_of_different_prefixes_and_a_flag_may_be_repeated() {
 #[test]
 #[ignore = "needs an earlier release; scripts/upgrade-check runs it"]
 fn a_node_of_an_earlier_release_follows_the_evictions() {
-    let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
-    let old = Replica::builder().program(&earlier);
+    let old = Replica::builder().program(&earlier());
     let cluster = Cluster::spawn(vec![Replica::builder().settings(&SETTINGS), old]);
     cluster.await_connected();
     cluster[1].create("cache:first", "1");

@@ -1,29 +1,18 @@
 //! This build in one cluster with an earlier release that shares its peer protocol.
 //! `scripts/upgrade-check` runs this test.
 
-use std::env;
 use std::ffi::OsStr;
 
 use serde_json::json;
 
+use super::earlier_release::{await_well, cli, current, earlier};
 use crate::support::contents::{Contents, assert_serves, await_settled};
 use crate::support::files::{path_in, temp_dir};
-use crate::support::process::causet_at;
 use crate::support::{
-    Cluster, Finished, Metadata, Replica, ReplicaBuilder, TIMEOUT, causet, eventually, http,
-    requests, run, timeouts,
+    Cluster, Metadata, Replica, ReplicaBuilder, TIMEOUT, http, requests, timeouts,
 };
 
 const NODES: usize = 4;
-
-/// Runs a command of the build `program` against `node`.
-fn cli(program: &OsStr, node: &Replica, arguments: &[&str]) -> Finished {
-    let mut command = causet_at(program, arguments);
-    command
-        .env("CAUSET_NODE", node.url())
-        .envs(node.client_variables());
-    run(command)
-}
 
 /// A cluster, and one client that keeps its metadata throughout.
 struct Scenario<'a> {
@@ -58,18 +47,10 @@ impl Scenario<'_> {
 
     fn await_well(&self, node: usize) {
         for program in self.programs {
-            eventually(
-                2 * TIMEOUT,
-                &format!("{} says well", program.display()),
-                || {
-                    let output = cli(program, &self.cluster[node], &["status"]);
-                    (output.code == Some(0)).ok_or(output)
-                },
-            );
+            await_well(program, &self.cluster[node]);
         }
     }
 
-    /// A batch works, or names the nodes to upgrade. A node without batches lacks the route.
     fn check_batches(&self, node: &Replica) {
         let keys: Vec<&String> = self.contents.keys().collect();
         let deletes = (0..8).map(|number| json!({"key": format!("never{number}"), "delete": true}));
@@ -86,13 +67,12 @@ impl Scenario<'_> {
             ),
         ] {
             let body = node.request(&request.waiting()).json();
-            let results = body["results"].as_array().cloned().unwrap_or_default();
-            let last = results.last().unwrap_or(&body);
-            if last["error"] == "Nodes must be upgraded for this request" {
-                assert!(last["nodes"][0].is_string(), "{last}");
-            } else if last["error"] != "No such route" {
-                assert!(results.iter().map(|it| &it[member]).eq(&expected), "{last}");
-            }
+            let results = body["results"].as_array().into_iter().flatten();
+            assert!(
+                results.map(|it| &it[member]).eq(&expected),
+                "{:.500}",
+                body.to_string()
+            );
         }
     }
 
@@ -152,6 +132,10 @@ fn run_scenario(first: &OsStr, second: &OsStr) {
     };
     scenario.cluster.await_connected();
     scenario.check();
+    // The node that is asked passes the dismissal on to the nodes of both builds.
+    for node in [0, 2] {
+        cli(first, &scenario.cluster[node], &["dismiss"]).expect_code(0);
+    }
     // Each build must also load the first map as the other build has stored it.
     scenario.roll(0..1, second);
     for (program, node, shards) in [(second, 1, "1"), (first, 3, "2")] {
@@ -168,8 +152,6 @@ fn run_scenario(first: &OsStr, second: &OsStr) {
 fn a_mixed_cluster_serves_reshards_upgrades_and_downgrades() {
     // The two builds must work together with the timeouts that operators have.
     timeouts::use_defaults();
-    let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
-    let current = causet(&[]);
-    run_scenario(&earlier, current.get_program());
-    run_scenario(current.get_program(), &earlier);
+    run_scenario(&earlier(), &current());
+    run_scenario(&current(), &earlier());
 }

@@ -1,4 +1,4 @@
-//! The JSON reports of peer protocol 7, against the files in `tests/fixtures/protocol-7/`.
+//! The JSON reports of release 0.7.0, against the files in `tests/fixtures/protocol-13/`.
 
 use std::mem::discriminant;
 
@@ -9,9 +9,9 @@ use crate::support::listener::{Listener, Server};
 use crate::support::scripted_http::{self, Reply};
 use crate::support::{Cluster, Replica, Request, TIMEOUT, causet, http, run, secured_mode};
 
-const READY: &str = include_str!("../../fixtures/protocol-7/inspect-ready.json");
-const NOT_READY: &str = include_str!("../../fixtures/protocol-7/inspect-not-ready.json");
-const REPORTS: &str = include_str!("../../fixtures/protocol-7/status-reports.json");
+const READY: &str = include_str!("../../fixtures/protocol-13/inspect-ready.json");
+const NOT_READY: &str = include_str!("../../fixtures/protocol-13/inspect-not-ready.json");
+const REPORTS: &str = include_str!("../../fixtures/protocol-13/status-reports.json");
 
 /// Parses a fixture, with `names` in place of the addresses of the two nodes that sent it.
 fn load(fixture: &str, names: &[String]) -> Value {
@@ -53,7 +53,7 @@ fn inspect(node: &Replica, sender: &Replica) -> Value {
 #[test]
 fn a_node_sends_every_member_that_a_released_node_reads() {
     secured_mode::without_security();
-    let cluster = Cluster::with_settings(2, &[("shard-count", "1")]);
+    let cluster = Cluster::with_settings(2, &[("shard-count", "1"), ("zone", "eu")]);
     let names = cluster.names();
     let node = &cluster[0];
     let peer = &cluster[1];

@@ -1,27 +1,31 @@
-//! Under the load of Redis sessions, a sharded cluster goes from an earlier release to this build,
-//! back, forward and to level 5. Halfway, it serves all commands of that release.
+//! Under the load of Redis sessions, a sharded cluster goes from the earlier release to this build,
+//! back and forward. Halfway, it serves all commands of that release.
 //! `scripts/upgrade-check` runs these tests.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::{env, io, thread};
+use std::{io, thread};
 
-use super::rolling_upgrade::replace_program;
+use super::earlier_release::{await_level, current, earlier, replace_program};
+use super::reshard_data::reshard;
+use super::rolling_upgrade::{finish_verify, start_verify};
+use super::startup::start_with_early_restart;
 use crate::redis::{differential, sites};
 use crate::support::directories::format_of;
-use crate::support::files::{path_in, temp_dir};
-use crate::support::process::causet_at;
+use crate::support::files::{TempDir, path_in, temp_dir};
+use crate::support::library_load::{Load, sessions};
 use crate::support::redis::{self, Client, Reply, encode, noise};
 use crate::support::waiting::{SetOnDrop, pause};
 use crate::support::{
-    Cluster, Endpoint, TIMEOUT, causet, eventually, limiters, run, slots, timeouts, until,
+    Cluster, Credentials, Endpoint, ReplicaBuilder, TIMEOUT, eventually, limiters, slots, timeouts,
+    until,
 };
 
 const NODES: usize = 4;
 /// The active users of each site. The number shares no factor with the cycles in [`Site::serve`].
 const USERS: usize = 11;
 
-/// The commands that add to a count, and read it. The last needs level 5.
+/// The commands that add to a count, and read it. At level 3, 0.7.0 has only the first two.
 const COUNTS: [(&str, &str); 4] = [
     ("INCR views", "GET views"),
     ("HINCRBY global:hits page 1", "HGET global:hits page"),
@@ -38,8 +42,6 @@ struct Site {
     endpoints: Vec<Endpoint>,
     node: usize,
     client: Option<Client>,
-    /// True if that node runs 0.4.0, which refuses commands while it stops.
-    is_at_0_4: bool,
     /// The causal metadata, which makes the next node wait for this site's writes.
     token: String,
     /// Each session so far, by its number. `None` follows a logout.
@@ -57,7 +59,6 @@ impl Site {
             endpoints: cluster.iter().map(redis::endpoint).collect(),
             node: name,
             client: None,
-            is_at_0_4: false,
             token: Client::of(&cluster[name]).call("CAUSET.TOKEN").to_string(),
             sessions: Vec::new(),
             active: Vec::new(),
@@ -95,10 +96,6 @@ impl Site {
                 .map_or_else(|| self.connect_to_next(), Ok)?;
             client.send(pipeline.concat())?;
             let replies = [client.receive()?, client.receive()?, client.receive()?];
-            let is_stop = |it: &Reply| it.to_string() == "-TRYAGAIN the node is shutting down";
-            if self.is_at_0_4 && replies.iter().any(is_stop) {
-                return Err(io::ErrorKind::ConnectionAborted.into());
-            }
             self.client = Some(client);
             io::Result::Ok(replies)
         });
@@ -114,10 +111,7 @@ impl Site {
 
     fn connect_to_next(&mut self) -> io::Result<Client> {
         self.node = (self.node + 1) % NODES;
-        let mut client = Client::open(&self.endpoints[self.node], TIMEOUT)?;
-        let info = client.try_call(&["INFO", "server"])?.to_string();
-        self.is_at_0_4 = info.contains("causet_version:0.4.");
-        Ok(client)
+        Client::open(&self.endpoints[self.node], TIMEOUT)
     }
 
     fn log_in(&mut self, view: usize) -> usize {
@@ -173,7 +167,7 @@ impl Site {
     }
 }
 
-/// Returns a short text, binary data, or a text that level 4 compresses.
+/// Returns a short text, binary data, or a text that the port compresses.
 fn contents(view: usize) -> Vec<u8> {
     let text = format!("user|s:3:\"ada\";view|i:{view};").into_bytes();
     match view % 3 {
@@ -183,130 +177,234 @@ fn contents(view: usize) -> Vec<u8> {
     }
 }
 
-/// Returns the program of the earlier release, if that has `flag`.
-fn earlier_release(flag: &str) -> Option<OsString> {
-    let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
-    let help = run(causet_at(&earlier, &["replica", "--help"])).stdout;
-    if !help.contains(flag) {
-        println!("skipped: the earlier release has no {flag}");
-        return None;
-    }
-    Some(earlier)
+/// The web servers of both sites, while they serve page views.
+struct Traffic<'a> {
+    views: &'a AtomicUsize,
+    /// The number of [`COUNTS`] to which each page view adds.
+    counts: &'a AtomicUsize,
+    servers: thread::ScopedJoinHandle<'a, ()>,
 }
 
-/// In sites, the web servers also count their page views.
-fn upgrade_downgrade_upgrade_and_raise(on_disk: bool, in_sites: bool) {
-    slots::HEAVY.take_slot();
-    // The restarts must fail no command with the timeouts that operators have.
-    timeouts::use_defaults();
-    let Some(earlier) = earlier_release(if in_sites {
-        "--redis-site"
-    } else {
-        "--redis-port"
-    }) else {
-        return;
-    };
-    let current = causet(&[]).get_program().to_owned();
-    let dir = temp_dir();
-    let directory = |node: usize| path_in(&dir, &node.to_string());
-    let builders = (0..NODES).map(|node| {
-        let data = directory(node);
-        let mut settings = vec![("shard-count", "2")];
-        settings.extend(on_disk.then_some(("data-dir", data.as_str())));
-        if in_sites {
-            settings.extend([
-                ("redis-site", ["east", "west"][node / 2]),
-                ("redis-global", "redis/0/global:"),
-            ]);
-        }
-        redis::node(&settings).program(&earlier)
-    });
-    let mut cluster = Cluster::spawn(builders.collect());
-    cluster.await_connected();
-    cluster.await_watermarks();
-    let mut sites = [0, 2].map(|name| Site::new(&cluster, name));
-    let level = cluster[0].level();
+impl Traffic<'_> {
+    fn await_views(&self, step: &str) {
+        let goal = self.views.load(SeqCst) + 2 * USERS;
+        until(4 * TIMEOUT, "each user has viewed more pages", || {
+            assert!(!self.servers.is_finished(), "the load has failed at {step}");
+            self.views.load(SeqCst) > goal
+        });
+    }
 
-    let views = AtomicUsize::new(0);
-    let served = AtomicUsize::new(COUNTS.len() - 1);
+    fn replace_program(&self, cluster: &mut Cluster, node: usize, program: &OsStr) {
+        replace_program(&mut cluster[node], program);
+        self.await_views(&format!("node {node} as {}", program.display()));
+    }
+
+    fn roll(&self, cluster: &mut Cluster, program: &OsStr) {
+        (0..NODES).for_each(|node| self.replace_program(cluster, node, program));
+    }
+}
+
+/// Runs `steps` under traffic that adds to the first `counts` of [`COUNTS`]. Every node must then
+/// have all sessions and counts.
+fn under_traffic(cluster: &mut Cluster, counts: usize, steps: impl FnOnce(&mut Cluster, &Traffic)) {
+    let mut sites = [0, 2].map(|name| Site::new(cluster, name));
+    let views = &AtomicUsize::new(0);
+    let counts = &AtomicUsize::new(counts);
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let _guard = SetOnDrop(&is_over);
-        let load = scope.spawn(|| {
+        let servers = scope.spawn(|| {
             while !is_over.load(SeqCst) {
                 let view = views.fetch_add(1, SeqCst);
                 for site in &mut sites {
                     site.serve(view);
-                    if in_sites {
-                        site.count(served.load(SeqCst));
-                    }
+                    site.count(counts.load(SeqCst));
                 }
                 pause();
             }
         });
-        let await_views = |step: &str| {
-            let goal = views.load(SeqCst) + 2 * USERS;
-            until(4 * TIMEOUT, "each user has viewed more pages", || {
-                assert!(!load.is_finished(), "the load has failed at {step}");
-                views.load(SeqCst) > goal
-            });
+        let traffic = Traffic {
+            views,
+            counts,
+            servers,
         };
-        let roll = |cluster: &mut Cluster, program: &OsStr| {
-            for node in 0..NODES {
-                replace_program(&mut cluster[node], program);
-                await_views(&format!("node {node} as {}", program.display()));
-            }
-        };
-        await_views("the start");
-        for program in [&current, &earlier, &current] {
-            roll(&mut cluster, program);
-            cluster.await_level(level);
-        }
-        cluster[0].cli(&["level", "5"]).expect_code(0);
-        cluster.await_level(5);
-        served.store(COUNTS.len(), SeqCst);
-        await_views("the rise of the level");
-        // Each node must read back a mixture of the writes of both levels.
-        roll(&mut cluster, &current);
+        traffic.await_views("the start");
+        steps(cluster, &traffic);
     });
 
-    cluster.await_level(5);
     cluster.await_convergence(TIMEOUT);
     sites.iter_mut().for_each(Site::check_all_at_every_node);
-    for (index, (_, read)) in COUNTS.iter().enumerate().filter(|_| in_sites) {
+    for (index, (_, read)) in COUNTS[..counts.load(SeqCst)].iter().enumerate() {
         let sum: usize = sites.iter().map(|it| it.counts[index]).sum();
         for node in cluster.iter() {
             Client::of(node).expect(read, &sum.to_string());
         }
     }
-    assert!(!on_disk || (0..NODES).all(|node| format_of(&directory(node)) == 6));
+}
+
+/// Prepares the nodes of the earlier release. In sites, east has its queues in database 2.
+fn earlier_nodes(shards: &str, dir: Option<&TempDir>, in_sites: bool) -> Vec<ReplicaBuilder> {
+    slots::HEAVY.take_slot();
+    // The restarts must fail no command with the timeouts that operators have.
+    timeouts::use_defaults();
+    let builder = |node: usize| {
+        let data = dir.map(|it| path_in(it, &node.to_string()));
+        let mut settings = vec![("shard-count", shards)];
+        settings.extend(data.as_deref().map(|it| ("data-dir", it)));
+        if in_sites {
+            settings.extend([
+                ("redis-site", ["east", "west"][node / 2]),
+                ("redis-global", "redis/0/global:"),
+                ("redis-home", "east=redis/2/"),
+            ]);
+        }
+        redis::node(&settings).program(&earlier())
+    };
+    (0..NODES).map(builder).collect()
+}
+
+fn formats(dir: &TempDir) -> [u32; NODES] {
+    std::array::from_fn(|node| format_of(&path_in(dir, &node.to_string())))
+}
+
+/// In sites, the web servers also count their page views.
+fn upgrade_downgrade_and_upgrade(on_disk: bool, in_sites: bool) {
+    let dir = on_disk.then(temp_dir);
+    let mut cluster = Cluster::spawn(earlier_nodes("2", dir.as_ref(), in_sites));
+    cluster.await_connected();
+    cluster.await_watermarks();
+    await_level(&cluster, 5);
+    let counts = if in_sites { COUNTS.len() } else { 0 };
+    under_traffic(&mut cluster, counts, |cluster, traffic| {
+        for program in [current(), earlier(), current()] {
+            traffic.roll(cluster, &program);
+            await_level(cluster, 5);
+        }
+    });
+    assert!(dir.iter().all(|it| formats(it) == [6; NODES]));
+}
+
+/// Asserts that every node serves commands that 0.7.0 refuses below level 5.
+fn assert_serves_level_5(cluster: &Cluster, in_sites: bool) {
+    for node in cluster.iter() {
+        let mut client = Client::of(node);
+        let key = format!("new:{}", node.name());
+        client.expect_all(&[
+            (format!("HINCRBYFLOAT {key}:hash f 1.5"), "1.5"),
+            (format!("ZINCRBY {key}:scores 2 m"), "2"),
+            (format!("LPUSH {key}:list a"), "1"),
+            (format!("DEL {key}:hash {key}:scores {key}:list"), "3"),
+        ]);
+        if in_sites {
+            client
+                .select(2)
+                .expect_all(&[("LPUSH queue job", "1"), ("BRPOP queue 1", "[queue job]")]);
+        }
+    }
+}
+
+/// HTTP clients and `causet verify` are at work too.
+fn upgrade_from_level_3(in_sites: bool) {
+    let dir = temp_dir();
+    // This start leaves 0.7.0 at level 3. The first node can only serve alone in a single shard.
+    let mut cluster = start_with_early_restart(earlier_nodes("1", Some(&dir), in_sites));
+    reshard(&cluster[0], 2).expect_status(200);
+    cluster.await_watermarks();
+    await_level(&cluster, 3);
+    let mut client = Client::of(&cluster[0]);
+    client.expect("LPUSH list a", "-UNSUPPORTED");
+    client.run_all([
+        "HSET old:hash f 1 g 2",
+        "SADD old:set a b",
+        "INCRBY old:count 7",
+    ]);
+
+    let credentials = Credentials::new();
+    let mut load = Load::start(sessions(&cluster, &credentials));
+    // A conditional write may conflict with its own first attempt at an owner that is stopping.
+    load.set_conditional_writes(false);
+    let verify = start_verify(&cluster);
+    under_traffic(
+        &mut cluster,
+        if in_sites { 2 } else { 0 },
+        |cluster, traffic| {
+            await_level(cluster, 3);
+            assert_eq!(formats(&dir), [4; NODES]);
+            for node in 0..NODES {
+                traffic.replace_program(cluster, node, &current());
+                await_level(cluster, 5);
+                until(TIMEOUT, "all directories have format 6", || {
+                    formats(&dir) == [6; NODES]
+                });
+                assert_serves_level_5(cluster, in_sites);
+                if in_sites {
+                    traffic.counts.store(COUNTS.len(), SeqCst);
+                }
+                load.check(&format!("the upgrade of node {node}"));
+            }
+            // The earlier release must read back a mixture of the writes of both levels.
+            traffic.replace_program(cluster, 0, &earlier());
+            assert_serves_level_5(cluster, in_sites);
+            finish_verify(verify);
+            load.finish(&sessions(cluster, &credentials));
+        },
+    );
+
+    Client::of(&cluster[1]).run_all([
+        "HINCRBY old:hash f 2",
+        "SREM old:set a",
+        "INCRBYFLOAT old:count 0.5",
+    ]);
+    cluster.await_convergence(TIMEOUT);
+    for node in cluster.iter() {
+        Client::of(node).expect_all(&[
+            ("HGETALL old:hash", "[f 3 g 2]"),
+            ("SMEMBERS old:set", "[b]"),
+            ("GET old:count", "7.5"),
+        ]);
+        assert!(
+            node.metrics()
+                .sum(&["causet_peer_messages_malformed_total"])
+                < 1.0
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn a_cluster_at_level_3_rises_with_its_first_upgraded_node_and_loses_nothing() {
+    upgrade_from_level_3(false);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn two_sites_at_level_3_rise_with_their_first_upgraded_node_and_lose_nothing() {
+    upgrade_from_level_3(true);
 }
 
 #[test]
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn no_user_is_logged_out_in_memory() {
-    upgrade_downgrade_upgrade_and_raise(false, false);
+    upgrade_downgrade_and_upgrade(false, false);
 }
 
 #[test]
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn no_user_is_logged_out_on_disk() {
-    upgrade_downgrade_upgrade_and_raise(true, false);
+    upgrade_downgrade_and_upgrade(true, false);
 }
 
 #[test]
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn two_sites_lose_no_count_and_no_login() {
-    upgrade_downgrade_upgrade_and_raise(true, true);
+    upgrade_downgrade_and_upgrade(true, true);
 }
 
 #[test]
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners() {
     slots::HEAVY.take_slot();
-    let Some(earlier) = earlier_release("--redis-port") else {
-        return;
-    };
+    let earlier = earlier();
     let node = |_| {
         redis::node(differential::SETTINGS)
             .settings(&[("shard-count", "2")])
@@ -315,9 +413,10 @@ fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners
     let mut cluster = Cluster::spawn((0..NODES).map(node).collect());
     cluster.await_connected();
     cluster.await_watermarks();
+    await_level(&cluster, 5);
     let names = differential::commands_of(&cluster[1]);
     for owner in [0, 2] {
-        replace_program(&mut cluster[owner], causet(&[]).get_program());
+        replace_program(&mut cluster[owner], &current());
     }
     cluster.await_connected();
     // Each of the two forwards half of its commands to the other release.
@@ -333,26 +432,22 @@ fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn a_site_serves_beside_earlier_members_that_own_a_whole_shard() {
     slots::HEAVY.take_slot();
-    let Some(earlier) = earlier_release("--redis-port") else {
-        return;
-    };
-    // A release without sites ignores the variable, but would refuse the flag.
+    let earlier = earlier();
     let node = |index: usize| {
-        let site = index
-            .is_multiple_of(2)
-            .then_some(("CAUSET_REDIS_SITE", "east"));
+        let site = index.is_multiple_of(2).then_some(("redis-site", "east"));
         redis::node(differential::SETTINGS)
             .settings(&[("shard-count", "2")])
-            .variables(site.as_slice())
+            .settings(site.as_slice())
             .program(&earlier)
     };
     let mut cluster = Cluster::spawn((0..NODES).map(node).collect());
     cluster.await_connected();
     cluster.await_watermarks();
+    await_level(&cluster, 5);
     let names = differential::commands_of(&cluster[1]);
     let mut site = Site::new(&cluster, 0);
     for owner in [0, 2] {
-        replace_program(&mut cluster[owner], causet(&[]).get_program());
+        replace_program(&mut cluster[owner], &current());
         for view in 0..2 * USERS {
             site.client = None;
             site.serve(view);
@@ -369,10 +464,8 @@ fn a_site_serves_beside_earlier_members_that_own_a_whole_shard() {
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn a_site_of_both_releases_replies_like_redis_with_either_as_its_home() {
     slots::HEAVY.take_slot();
-    let Some(earlier) = earlier_release("--redis-site") else {
-        return;
-    };
-    let programs = [earlier, causet(&[]).get_program().to_owned()];
+    let earlier = earlier();
+    let programs = [earlier, current()];
     let mut cluster = redis::site_of(
         programs
             .iter()
@@ -391,10 +484,8 @@ fn a_site_of_both_releases_replies_like_redis_with_either_as_its_home() {
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn transactions_and_scripts_run_through_an_upgrade_and_a_downgrade() {
     slots::HEAVY.take_slot();
-    let Some(earlier) = earlier_release("--redis-site") else {
-        return;
-    };
-    let current = causet(&[]).get_program().to_owned();
+    let earlier = earlier();
+    let current = current();
     let dir = temp_dir();
     let node = |index: usize| {
         redis::site_node(
@@ -407,6 +498,7 @@ fn transactions_and_scripts_run_through_an_upgrade_and_a_downgrade() {
         .program(&earlier)
     };
     let mut cluster = redis::site_of((0..NODES).map(node));
+    await_level(&cluster, 5);
     let endpoints: Vec<_> = cluster.iter().map(redis::endpoint).collect();
     for (round, program) in [&current, &earlier, &current].into_iter().enumerate() {
         let errors = limiters::during(&endpoints, round, || {
@@ -423,10 +515,7 @@ fn transactions_and_scripts_run_through_an_upgrade_and_a_downgrade() {
 fn a_mixed_site_converges_after_a_script_of_200_000_writes_and_keeps_its_links() {
     slots::HEAVY.take_slot();
     timeouts::use_defaults();
-    // Releases before 0.6.0 lack this flag, and end such a script.
-    let Some(earlier) = earlier_release("--redis-home") else {
-        return;
-    };
+    let earlier = earlier();
     let node = || redis::site_node("east", &[]);
     let mut cluster = redis::site_of([node(), node().program(&earlier), node()]);
     for home in [0, 1] {

@@ -21,12 +21,9 @@ const MIB: u64 = 1 << 20;
 
 const OVERLOADED: &str = "Overloaded; try again later";
 
-/// Starts a single node that accepts patches at once.
 fn start(settings: &[(&str, &str)]) -> Replica {
     slots::HEAVY.take_slot();
-    let replica = Replica::builder().settings(settings).start();
-    replica.request(&requests::raise_level()).expect_status(200);
-    replica
+    Replica::builder().settings(settings).start()
 }
 
 /// Builds an unordered batch of `count` writes. `write` returns the JSON object of each.

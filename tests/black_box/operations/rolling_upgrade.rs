@@ -1,27 +1,13 @@
 //! A sharded cluster goes from an earlier release to this build, back, and forward again, under
 //! `causet verify` and clients of the Rust library. `scripts/upgrade-check` runs these tests.
 
-use std::env;
 use std::ffi::OsStr;
 
+use super::earlier_release::{await_level, current, earlier, replace_program};
 use crate::support::library_load::{CLIENTS, Load, sessions};
-use crate::support::requests::raise_level_to;
-use crate::support::until;
 use crate::support::{
-    Cluster, Credentials, Process, Replica, Signal, TIMEOUT, causet, eventually, http, slots,
-    timeouts,
+    Cluster, Credentials, Process, Replica, Signal, TIMEOUT, eventually, slots, timeouts,
 };
-
-/// Restarts a node with `program`, as the guide to upgrades prescribes.
-pub(super) fn replace_program(node: &mut Replica, program: &OsStr) {
-    node.stop();
-    node.restart_as(program);
-    http::await_status(node.endpoint(), "/ready?caught-up", 200);
-    eventually(2 * TIMEOUT, "the status is well", || {
-        let output = node.cli(&["status"]);
-        (output.code == Some(0)).ok_or(output)
-    });
-}
 
 /// Restarts the nodes in turn with `program`.
 fn roll(cluster: &mut Cluster, program: &OsStr, load: &mut Load) {
@@ -31,7 +17,7 @@ fn roll(cluster: &mut Cluster, program: &OsStr, load: &mut Load) {
     }
 }
 
-fn start_verify(cluster: &Cluster) -> Process {
+pub(super) fn start_verify(cluster: &Cluster) -> Process {
     let urls: Vec<_> = cluster.iter().map(Replica::url).collect();
     let nodes = format!("--nodes={}", urls.join(","));
     let arguments = ["verify", &nodes, "--seconds=600", "--rate=300"];
@@ -44,12 +30,20 @@ fn start_verify(cluster: &Cluster) -> Process {
     verify
 }
 
+/// Stops `causet verify`, and asserts that it has skipped no check and found no fault.
+pub(super) fn finish_verify(mut verify: Process) {
+    assert_eq!(verify.exit_status(), None, "verify has seen every step");
+    verify.signal(Signal::TERM);
+    let report = verify.finish_within(6 * TIMEOUT).expect_code(0).stdout;
+    print!("{report}");
+    assert!(!report.contains("skipped"));
+}
+
 fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     slots::HEAVY.take_slot();
     // The restarts must fail no request with the timeouts that operators have.
     timeouts::use_defaults();
-    let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
-    let current = causet(&[]);
+    let [earlier, current] = [earlier(), current()];
     let credentials = Credentials::new();
     let builders = (0..CLIENTS).map(|node| {
         let data = credentials.path(&format!("data-{node}"));
@@ -60,33 +54,19 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     });
     let mut cluster = Cluster::spawn(builders.collect());
     cluster.await_connected();
-    // The cluster takes the highest level that the earlier release knows.
-    let is_known = |it: &u64| !matches!(cluster[0].request(&raise_level_to(*it)).status, 400 | 404);
-    let level = (2..=5).rev().find(is_known).unwrap_or(1);
-    // From level 2 on, `verify` also patches counters and sets.
-    let has_patches = level > 1;
-    if has_patches {
-        until(TIMEOUT, "the level is raised", || {
-            cluster[0].request(&raise_level_to(level)).status == 200
-        });
-    }
+    await_level(&cluster, 5);
     let mut load = Load::start(sessions(&cluster, &credentials));
     // A conditional write may conflict with its own first attempt at an owner that is stopping.
     load.set_conditional_writes(false);
-    let mut verify = start_verify(&cluster);
+    let verify = start_verify(&cluster);
 
-    for program in [current.get_program(), &earlier, current.get_program()] {
+    for program in [&current, &earlier, &current] {
         roll(&mut cluster, program, &mut load);
     }
 
-    assert_eq!(verify.exit_status(), None, "verify has seen every step");
-    verify.signal(Signal::TERM);
-    let report = verify.finish_within(6 * TIMEOUT).expect_code(0).stdout;
-    print!("{report}");
-    assert_eq!(report.contains("skipped"), !has_patches);
+    finish_verify(verify);
     load.finish(&sessions(&cluster, &credentials));
     cluster.await_convergence(TIMEOUT);
-    cluster.await_level(level);
     for node in cluster.iter() {
         let metrics = node.metrics();
         assert!(metrics.sum(&["causet_peer_messages_malformed_total"]) < 1.0);

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use crate::support::files::{path_in, temp_dir};
+use crate::support::redis::{self, Client};
 use crate::support::requests::get;
 use crate::support::waiting::now;
 use crate::support::{
-    Cluster, Connection, Finished, Metadata, Replica, Request, TIMEOUT, causet, eventually, ports,
-    requests, run,
+    Cluster, Connection, Finished, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, causet,
+    eventually, ports, requests, run,
 };
 
 /// Contract §3: how long a starting replica waits for a peer from which to copy the data.
@@ -157,6 +159,34 @@ fn a_restarted_replica_catches_up_from_a_live_peer_before_it_serves() {
     });
     assert_eq!(response.expect_status(200).member("value").unwrap(), "2");
     cluster[1].get("k", &metadata).expect_result(200, "found");
+}
+
+/// Starts a new cluster whose first node runs alone and restarts, before the others start.
+pub(super) fn start_with_early_restart(builders: Vec<ReplicaBuilder>) -> Cluster {
+    let view: Vec<String> = builders.iter().map(|it| it.address().to_string()).collect();
+    let mut builders = builders.into_iter().map(|it| it.view(view.join(",")));
+    let mut first = builders.next().expect("a first node").start();
+    first.stop();
+    first.restart();
+    let others = builders.map(ReplicaBuilder::spawn);
+    let cluster = Cluster::from([first].into_iter().chain(others).collect::<Vec<_>>());
+    cluster.await_connected();
+    cluster
+}
+
+#[test]
+fn a_new_cluster_whose_node_restarts_before_its_first_write_serves_all_redis_types() {
+    let dir = temp_dir();
+    let node = |name| redis::site_node("east", &[("data-dir", &path_in(&dir, name))]);
+    let cluster = start_with_early_restart(vec![node("0"), node("1")]);
+    redis::await_home(&cluster);
+    for (count, node) in ["1", "2"].into_iter().zip(cluster.iter()) {
+        Client::of(node).expect_all(&[
+            ("LPUSH jobs a", count),
+            (&format!("ZADD scores 1 m{count}"), "1"),
+            ("HINCRBY hits page 1", count),
+        ]);
+    }
 }
 
 #[test]

@@ -4,34 +4,29 @@
 //! metadata. The other directories have longer histories; see their READMEs.
 
 use std::fs;
-use std::path::Path;
 use std::time::UNIX_EPOCH;
 
+use serde_json::Value;
+
 use crate::support::contents::{Contents, assert_absent, assert_serves, await_settled};
-use crate::support::directories::format_of;
+use crate::support::directories::{copy_of, fixture_path, format_of};
 use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::redis::{self, Client};
 use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, Response, TIMEOUT, ports};
 
-const FORMAT_1: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-1");
+const FORMAT_1: &str = "directory-1";
+const FORMAT_2: &str = "directory-2";
+const FORMAT_3: &str = "directory-3";
+const FORMAT_4: &str = "directory-4";
+const FORMAT_5: &str = "directory-5";
+const FORMAT_6: &str = "directory-6";
+const REPORTS: &str = "directory-5-reports";
+const ELEMENTS: &str = "directory-6-elements";
+const RESHARDED: &str = "directory-1-resharded";
 
-const FORMAT_2: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-2");
-
-const FORMAT_3: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-3");
-
-const FORMAT_4: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-4");
-
-const FORMAT_5: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-5");
-
-const FORMAT_6: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-6");
-const ELEMENTS: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/fixtures/directory-6-elements"
-);
-const RESHARDED: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/fixtures/directory-1-resharded"
-);
+/// The settings of the site `east`, whose queues are in database 2.
+pub(super) const QUEUES: &[(&str, &str)] =
+    &[("redis-site", "east"), ("redis-home", "east=redis/2/")];
 
 /// The port of every node in the shard map of [`RESHARDED`]. The nodes have the IP addresses
 /// 127.0.40.1 to 127.0.40.6.
@@ -86,25 +81,21 @@ fn assert_deadline(found: &Response, expected: Option<f64>) {
     assert!(error.abs() < 3_600.0, "{found:?}");
 }
 
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let file = entry.unwrap().path();
-        fs::copy(&file, to.join(file.file_name().unwrap())).unwrap();
-    }
-}
-
 /// Starts the first `count` replicas of a fixture at new addresses, on copies of their directories.
 fn start(fixture: &str, dir: &TempDir, count: usize) -> Cluster {
     start_as(Replica::builder, fixture, dir, count)
 }
 
 /// Like [`start`], for nodes that `node` prepares.
-fn start_as(node: fn() -> ReplicaBuilder, fixture: &str, dir: &TempDir, count: usize) -> Cluster {
+pub(super) fn start_as(
+    node: impl Fn() -> ReplicaBuilder,
+    fixture: &str,
+    dir: &TempDir,
+    count: usize,
+) -> Cluster {
     let builder = |n: usize| {
-        let name = format!("replica-{n}");
-        copy(&Path::new(fixture).join(&name), &dir.path().join(&name));
-        node().settings(&[("data-dir", &path_in(dir, &name))])
+        let data = copy_of(fixture, &format!("replica-{n}"), dir);
+        node().settings(&[("data-dir", &data)])
     };
     let cluster = Cluster::spawn((1..=count).map(builder).collect());
     cluster.await_connected();
@@ -113,13 +104,13 @@ fn start_as(node: fn() -> ReplicaBuilder, fixture: &str, dir: &TempDir, count: u
 
 /// Returns the last metadata of the client that wrote a fixture.
 fn metadata_of(fixture: &str) -> Metadata {
-    let text = fs::read_to_string(Path::new(fixture).join("metadata.json")).unwrap();
+    let text = fs::read_to_string(fixture_path(fixture).join("metadata.json")).unwrap();
     Metadata::raw(text.trim())
 }
 
 /// Asserts that every replica serves [`KEYS`] to the client that wrote the fixture, and does not
 /// serve the key that this client deleted.
-fn assert_has_keys(fixture: &str, cluster: &Cluster) {
+pub(super) fn assert_has_keys(fixture: &str, cluster: &Cluster) {
     let metadata = metadata_of(fixture);
     for replica in cluster.iter() {
         for (key, value) in KEYS {
@@ -160,7 +151,6 @@ fn format_3_opens_with_its_merged_values_and_a_returning_replica_restores_nothin
         cluster.await_convergence(TIMEOUT);
         assert_has_keys(FORMAT_3, &cluster);
         for replica in cluster.iter() {
-            assert_eq!(replica.level(), 2);
             for (key, value) in PATCHED_KEYS {
                 let found = replica.get_waiting(key, &metadata).expect_status(200);
                 assert_eq!(found.member("value").unwrap(), value, "{key}");
@@ -191,7 +181,6 @@ fn the_cells_of_format_3_can_be_touched() {
         assert_eq!(found.member("value").unwrap(), value, "{key}");
         assert_deadline(&found, None);
     }
-    assert_eq!(cluster[0].level(), 3);
 }
 
 #[test]
@@ -203,7 +192,6 @@ fn format_4_opens_with_its_deadlines_and_a_returning_replica_restores_nothing() 
         cluster.await_convergence(TIMEOUT);
         assert_has_keys(FORMAT_4, &cluster);
         for replica in cluster.iter() {
-            assert_eq!(replica.level(), 3);
             for (key, value, expires) in TOUCHED_KEYS {
                 let found = replica.get_waiting(key, &metadata).expect_status(200);
                 assert_eq!(found.member("value").unwrap(), value, "{key}");
@@ -259,7 +247,6 @@ fn format_6_opens_with_its_shares_and_a_returning_replica_restores_no_count() {
     let cluster = start_as(|| redis::node(&[]), FORMAT_6, &dir, 3);
     cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
-        assert_eq!(replica.level(), 5);
         Client::of(replica).expect_all(&[
             ("HGETALL hash", "[based 106 fraction 0.3 plain 6 reset 7]"),
             ("ZRANGE scores 0 -1 WITHSCORES", "[b 2 a 4.5]"),
@@ -297,7 +284,6 @@ fn format_5_opens_with_its_strings_and_a_returning_replica_restores_nothing() {
         cluster.await_convergence(TIMEOUT);
         assert_has_keys(FORMAT_5, &cluster);
         for replica in cluster.iter() {
-            assert_eq!(replica.level(), 4);
             assert_has_redis_keys(replica);
         }
         Client::of(&cluster[0]).run_all([
@@ -313,26 +299,103 @@ fn format_5_opens_with_its_strings_and_a_returning_replica_restores_nothing() {
     }
 }
 
-#[test]
-fn the_redis_port_leaves_format_4_at_level_3() {
+/// Returns all keys that a node lists, with their values.
+fn listed(node: &Replica) -> Contents {
+    let page = node
+        .fetch("/kvs?values=true&limit=1000")
+        .expect_status(200)
+        .json();
+    let keys: Vec<String> = serde_json::from_value(page["keys"].clone()).unwrap();
+    let values: Vec<Value> = serde_json::from_value(page["values"].clone()).unwrap();
+    keys.into_iter().zip(values).collect()
+}
+
+/// Asserts that the nodes of a fixture with `keys` keys serve HINCRBYFLOAT and a job queue, and
+/// have these and the fixture's keys after a restart. The nodes have the settings [`QUEUES`].
+fn assert_serves_redis_through_a_restart(mut cluster: Cluster, keys: usize) {
+    let nodes = cluster.iter().len();
+    let client = |node: &Replica| Client::of(node).select(2);
+    redis::await_home(&cluster);
+    for (index, node) in cluster.iter().enumerate() {
+        Client::of(node).expect("HINCRBYFLOAT sums f 1.5", &sum_of(index + 1));
+        client(node).expect_all(&[
+            (
+                format!("RPUSH queue taken{index} left{index}").as_str(),
+                (index + 2).to_string().as_str(),
+            ),
+            ("LMOVE queue queue RIGHT LEFT", &format!("left{index}")),
+            ("BRPOP queue 1", &format!("[queue taken{index}]")),
+        ]);
+    }
+    cluster.await_convergence(TIMEOUT);
+    let contents = listed(&cluster[0]);
+    assert_eq!(contents.len(), keys + 2, "{:?}", contents.keys());
+
+    cluster.stop_all();
+    (0..nodes).for_each(|node| cluster[node].restart());
+    cluster.await_connected();
+    await_settled(&cluster, &contents);
+    redis::await_home(&cluster);
+    for (index, node) in cluster.iter().enumerate() {
+        Client::of(node).expect("HINCRBYFLOAT sums f 1.5", &sum_of(nodes + index + 1));
+        client(node).expect("BRPOP queue 1", &format!("[queue left{index}]"));
+    }
+    client(&cluster[0]).expect("EXISTS queue", "0");
+}
+
+/// Returns the reply to so many increments of 1.5.
+fn sum_of(increments: usize) -> String {
+    (1.5 * f64::from(u8::try_from(increments).unwrap())).to_string()
+}
+
+fn check_with_queues(fixture: &str, nodes: usize, keys: usize) {
     let dir = temp_dir();
-    let cluster = start_as(|| redis::node(&[]), FORMAT_4, &dir, 3);
-    let mut client = Client::of(&cluster[0]);
-    client.run_all(["SETEX s 900 ada", "SETEX s 900 cart", "HSET h f 1"]);
-    client.fill("page", 1, 5_000);
-    cluster.await_watermarks();
-    assert!(cluster.iter().all(|replica| replica.level() == 3));
-    assert_eq!(format_of(&path_in(&dir, "replica-1")), 4);
+    let cluster = start_as(|| redis::node(QUEUES), fixture, &dir, nodes);
+    for node in 1..=nodes {
+        assert_eq!(format_of(&path_in(&dir, &format!("replica-{node}"))), 6);
+    }
+    assert_serves_redis_through_a_restart(cluster, keys);
+}
+
+#[test]
+fn format_1_serves_fractions_and_queues_with_no_further_step() {
+    check_with_queues(FORMAT_1, 3, KEYS.len());
+}
+
+#[test]
+fn format_2_serves_fractions_and_queues_with_no_further_step() {
+    check_with_queues(FORMAT_2, 4, KEYS.len());
+}
+
+#[test]
+fn format_3_serves_fractions_and_queues_with_no_further_step() {
+    check_with_queues(FORMAT_3, 4, KEYS.len() + PATCHED_KEYS.len());
+}
+
+#[test]
+fn format_4_serves_fractions_and_queues_with_no_further_step() {
+    check_with_queues(FORMAT_4, 4, KEYS.len() + TOUCHED_KEYS.len());
+}
+
+#[test]
+fn format_5_serves_fractions_and_queues_with_no_further_step() {
+    check_with_queues(FORMAT_5, 4, KEYS.len() + 16);
+    check_with_queues(REPORTS, 1, 0);
+}
+
+#[test]
+fn format_6_serves_fractions_and_queues_with_no_further_step() {
+    check_with_queues(FORMAT_6, 3, 5);
+    check_with_queues(ELEMENTS, 2, 3);
 }
 
 /// Starts the first `count` nodes of [`RESHARDED`] on copies of their directories.
-fn start_resharded(dir: &TempDir, count: u8) -> Cluster {
+fn start_resharded(dir: &TempDir, count: u8, settings: &[(&str, &str)]) -> Cluster {
     let builder = |n: u8| {
-        let name = format!("node-{n}");
-        copy(&Path::new(RESHARDED).join(&name), &dir.path().join(&name));
-        let directory = path_in(dir, &name);
-        let settings = [("data-dir", directory.as_str()), ("shard-count", "2")];
-        ReplicaBuilder::fixed(([127, 0, 40, n], RESHARDED_PORT).into()).settings(&settings)
+        let data = copy_of(RESHARDED, &format!("node-{n}"), dir);
+        ReplicaBuilder::fixed(([127, 0, 40, n], RESHARDED_PORT).into())
+            .settings(&[("data-dir", &data), ("shard-count", "2")])
+            .settings(settings)
     };
     let cluster = Cluster::spawn((1..=count).map(builder).collect());
     cluster.await_connected();
@@ -349,7 +412,7 @@ struct Expected {
 
 impl Expected {
     fn read() -> Self {
-        let read = |name: &str| fs::read_to_string(Path::new(RESHARDED).join(name)).unwrap();
+        let read = |name: &str| fs::read_to_string(fixture_path(RESHARDED).join(name)).unwrap();
         let all: Contents = serde_json::from_str(&read("expected.json")).unwrap();
         let (deleted, contents): (Contents, Contents) =
             all.into_iter().partition(|(_, value)| value.is_null());
@@ -377,12 +440,22 @@ impl Expected {
 fn resharded_directories_open_with_exactly_their_keys_without_the_forgotten_node() {
     let _port = ports::reserve(RESHARDED_PORT);
     let dir = temp_dir();
-    let cluster = start_resharded(&dir, 5);
+    let cluster = start_resharded(&dir, 5, &[]);
     let expected = Expected::read();
     // With its metadata the client sees the deletes that node 4 missed, even before a repair.
     expected.assert_served_by(&cluster);
     await_settled(&cluster, &expected.contents);
     expected.assert_served_by(&cluster);
+}
+
+#[test]
+fn resharded_directories_serve_fractions_and_queues_with_no_further_step() {
+    let _ports = [RESHARDED_PORT, RESHARDED_PORT + 1].map(ports::reserve);
+    let dir = temp_dir();
+    let redis_port = (RESHARDED_PORT + 1).to_string();
+    let settings = [QUEUES, &[("redis-port", &redis_port)]].concat();
+    let cluster = start_resharded(&dir, 5, &settings);
+    assert_serves_redis_through_a_restart(cluster, Expected::read().contents.len());
 }
 
 mod long {
@@ -393,7 +466,7 @@ mod long {
     fn resharded_directories_open_with_exactly_their_keys_when_the_forgotten_node_returns() {
         let _port = ports::reserve(RESHARDED_PORT);
         let dir = temp_dir();
-        let cluster = start_resharded(&dir, 6);
+        let cluster = start_resharded(&dir, 6, &[]);
         let expected = Expected::read();
         await_settled(&cluster, &expected.contents);
         expected.assert_served_by(&cluster);

@@ -1,4 +1,4 @@
-//! At level 4, strings are raw bytes, and large ones are compressed if that saves a quarter.
+//! Strings are raw bytes, and large ones are compressed if that saves a quarter.
 
 use super::story::{EAST, Story};
 use crate::operations::reshard_data::reshard;
@@ -122,7 +122,6 @@ fn bytes_survive_a_push_between_zones_a_restart_from_disk_and_a_repair() {
         redis::node(DATABASES).settings(&[("zone", "west"), ("data-dir", &path_in(&dir, "data"))]),
     ]);
     cluster.await_connected();
-    cluster.await_highest_level();
     let values = samples();
     write_all(&cluster[0], &values);
     cluster.await_convergence(TIMEOUT);
@@ -144,9 +143,6 @@ fn bytes_survive_a_push_between_zones_a_restart_from_disk_and_a_repair() {
 #[test]
 fn the_store_counts_a_string_as_compressed_only_from_2_kib_and_if_that_saves_a_quarter() {
     let node = redis::node(DATABASES).start();
-    // A node that is alone takes level 4 with its first write.
-    node.create("first", "0");
-    node.await_gauge("causet_level", 5);
     let padded = |random: usize| [noise(random), vec![0; 100_000 - random]].concat();
     let cases = [
         (vec![b'"'; COMPRESSED_MIN_BYTES - 1], 1_500..3_500),

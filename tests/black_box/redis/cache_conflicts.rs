@@ -1,4 +1,4 @@
-//! At level 4, a cache entry that both sites have changed becomes a miss, and no other entry does.
+//! A cache entry that both sites have changed becomes a miss, and no other entry does.
 
 use std::time::Duration;
 

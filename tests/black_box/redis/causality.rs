@@ -75,7 +75,6 @@ fn distant_shards() -> (Cluster, Proxy) {
     slots::HEAVY.take_slot();
     let settings = [("shard-count", "2"), ("inline-connections", "1")];
     let (cluster, proxy) = Cluster::behind_proxy((0..4).map(|_| redis::node(&settings)));
-    cluster.await_highest_level();
     proxy.delay(Duration::from_millis(4));
     (cluster, proxy)
 }
@@ -144,7 +143,6 @@ fn a_node_skips_a_cause_that_only_a_lost_site_has_and_shows_it_once_that_site_is
     let nodes = (0..4)
         .map(|_| redis::node(DATABASES).settings(&[("shard-count", "2"), ("settle-ms", "5000")]));
     let (cluster, proxy) = Cluster::behind_proxy(nodes);
-    cluster.await_highest_level();
     let [cause, counter] = ["cause", "counter"].map(|stem| name_in(&cluster[0], "s0", stem));
     let effect = name_in(&cluster[0], "s1", "effect");
     proxy.cut_off(&[&cluster[2]]);

@@ -19,26 +19,9 @@ use std::time::Duration;
 use self::commands::{Command, Generator, name};
 use super::reference::RedisServer;
 use super::sites::{home_first, restart_home};
-use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, Reply, encode};
 use crate::support::waiting::{SetOnDrop, now};
 use crate::support::{Cluster, Replica, slots, tools};
-
-/// The commands that need level 4.
-const SORTED_SET_WRITES: [&str; 5] = [
-    "zadd",
-    "zrem",
-    "zremrangebylex",
-    "zremrangebyrank",
-    "zremrangebyscore",
-];
-
-/// The commands that need level 5.
-const LEVEL_5_COMMANDS: &str = "append bitcount bitfield bitfield_ro bitop bitpos copy getbit \
-    hincrby hincrbyfloat hrandfield incrbyfloat move msetnx pubsub randomkey renamenx setbit setrange \
-    sintercard smove spop zdiff zdiffstore zincrby zinter zintercard zinterstore zmpop zpopmax zpopmin \
-    zrandmember zrangestore zunion zunionstore lindex linsert llen lpos lpush lpushx lrange lrem lset \
-    ltrim rpush rpushx";
 
 /// The commands that are compared only where all keys have one home, and none is evictable.
 const QUEUE_COMMANDS: &str = "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin lmove \
@@ -283,13 +266,9 @@ pub(super) fn number_from(variable: &str, default: u64) -> u64 {
 /// Returns the names of the commands of Redis that `node` serves, and the generator can draw.
 pub(crate) fn commands_of(node: &Replica) -> BTreeSet<String> {
     let list = Client::of(node).call("COMMAND LIST");
-    let level = node.level();
-    let names = list
-        .items()
+    list.items()
         .iter()
         .map(Reply::to_string)
-        .filter(|name| level >= 5 || !LEVEL_5_COMMANDS.split(' ').any(|it| it == name));
-    names
         .filter(|it| is_in_redis(it) && !STATEFUL_COMMANDS.contains(&it.as_str()))
         .filter(|name| !QUEUE_COMMANDS.split(' ').any(|it| it == name))
         .collect()
@@ -370,20 +349,10 @@ fn compare_to_the_end(mut pair: Pair, mut generator: Generator, names: &BTreeSet
     println!("{} replies match", pair.replies);
 }
 
-fn compare_in(protocol: u64, level: u64) {
+fn compare_in(protocol: u64) {
     slots::HEAVY.take_slot();
-    let dir = temp_dir();
-    let cluster = match level {
-        3 => redis::sharded_at_level_3(&dir, SETTINGS),
-        _ => redis::sharded(SETTINGS),
-    };
-    let mut names = commands_of(&cluster[0]);
-    if level == 3 {
-        names.retain(|it| !SORTED_SET_WRITES.contains(&it.as_str()));
-        Client::of(&cluster[0]).expect("ZADD k 1 a", "-UNSUPPORTED");
-    }
-    compare_at(&cluster[0], protocol, &names);
-    assert!(cluster.iter().all(|node| node.level() == level));
+    let cluster = redis::sharded(SETTINGS);
+    compare_at(&cluster[0], protocol, &commands_of(&cluster[0]));
 }
 
 /// Restarts each node of a site while it is the home, and compares at another node meanwhile.
@@ -503,7 +472,7 @@ fn each_command_of_redis_is_compared_or_refused_with_a_reason() {
 
 #[test]
 fn every_command_replies_like_redis_in_resp_2() {
-    compare_in(2, 5);
+    compare_in(2);
 }
 
 mod long {
@@ -514,12 +483,6 @@ mod long {
     fn a_site_with_shards_and_global_keys_replies_like_redis_through_a_rolling_restart() {
         let settings = [("shard-count", "2"), ("redis-global", "redis/")];
         compare_in_site(2, 4, &settings);
-    }
-
-    #[test]
-    #[ignore = "second tier"]
-    fn every_command_replies_like_redis_at_level_3_and_none_raises_the_level() {
-        compare_in(2, 3);
     }
 
     #[test]
@@ -538,7 +501,7 @@ mod long {
     #[test]
     #[ignore = "second tier"]
     fn every_command_replies_like_redis_in_resp_3() {
-        compare_in(3, 5);
+        compare_in(3);
     }
 
     #[test]

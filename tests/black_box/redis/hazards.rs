@@ -9,7 +9,6 @@ fn two_sites() -> Cluster {
     let nodes = ["east", "west"].map(|site| redis::site_node(site, &[ROLES]));
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_highest_level();
     cluster
 }
 

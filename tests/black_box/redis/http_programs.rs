@@ -1,36 +1,46 @@
-//! HTTP programs see the port's keys in the forms of 0.4.0, and may write those forms. Each test
-//! runs at levels 3 and 4, over two shards.
+//! HTTP programs see the port's keys as JSON, and may write that JSON. The tests run over two
+//! shards, with the keys that the port writes and with those in its [old forms](old_forms).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use super::old_forms::{self, create_box, path, save_box};
 use crate::support::contents::{Contents, assert_lists};
 use crate::support::events::Watcher;
-use crate::support::files::temp_dir;
 use crate::support::process::run_with_input;
 use crate::support::redis::{self, Client};
 use crate::support::requests::{self, batch_get};
 use crate::support::{Cluster, Metadata, Replica, Response, TIMEOUT, slots};
 
-/// The field of every box at level 4. At level 3, each box has a random one.
+/// The field of every box that the port creates.
 const FIELD: &str = "$10000000";
 const BOXES: [&str; 6] = ["created", "saved", "rewritten", "page", "binary", "pickle"];
 const STRINGS: &str =
     "created saved rewritten page binary pickle text long extended lasting number";
 
-fn at_both_levels(check: fn(&Cluster)) {
-    slots::HEAVY.take_slot();
-    let dir = temp_dir();
-    let settings = [("redis-local", "redis/")];
-    println!("at level 3");
-    check(&redis::sharded_at_level_3(&dir, &settings));
-    println!("at level 4");
-    check(&redis::sharded(&settings));
+/// The forms in which a test's keys are written.
+#[derive(Debug, Clone, Copy)]
+enum Forms {
+    Current,
+    Old,
 }
 
-fn path(name: &str) -> String {
-    format!("redis%2F0%2F{name}")
+impl Forms {
+    fn box_field(self) -> &'static str {
+        match self {
+            Self::Current => FIELD,
+            Self::Old => old_forms::FIELD,
+        }
+    }
+}
+
+fn in_both_forms(check: fn(&Cluster, Forms)) {
+    slots::HEAVY.take_slot();
+    for forms in [Forms::Old, Forms::Current] {
+        println!("{forms:?} forms");
+        check(&redis::sharded(&[("redis-local", "redis/")]), forms);
+    }
 }
 
 #[track_caller]
@@ -39,19 +49,8 @@ fn get(node: &Replica, name: &str) -> Response {
         .expect_status(200)
 }
 
-fn field_of(node: &Replica, name: &str) -> String {
-    if node.level() >= 4 {
-        return FIELD.to_owned();
-    }
-    let value = get(node, name).json()["value"].take();
-    value.as_object().unwrap().keys().next().unwrap().clone()
-}
-
-/// Writes keys of every form through the port, and returns what HTTP must show.
-fn fill(cluster: &Cluster) -> Contents {
-    let page = "<p>\"€\"</p>\n".repeat(500);
-    let pickle = [b"\x80", page.as_bytes()].concat();
-    let mut client = Client::of(&cluster[0]);
+fn write_through_the_port(node: &Replica, page: &str, pickle: &[u8]) {
+    let mut client = Client::of(node);
     let commands = [
         "SETEX created 1000 ada; SETEX saved 1000 ada; SETEX saved 1000 cart",
         "SET rewritten old; SETEX rewritten 1000 new; SET text hi; SETEX number 1000 5",
@@ -60,8 +59,54 @@ fn fill(cluster: &Cluster) -> Contents {
         &format!("SETEX page 1000 {page}; SET long {page}"),
     ];
     client.run_all(commands.iter().flat_map(|it| it.split("; ")));
-    let binary: [&[u8]; 5] = [b"MSET", b"binary", b"\x80a", b"pickle", &pickle];
+    let binary: [&[u8]; 5] = [b"MSET", b"binary", b"\x80a", b"pickle", pickle];
     assert_eq!(client.try_call(&binary).unwrap().code(), None);
+}
+
+/// Makes the writes that the same commands made in storage format 4.
+fn write_old_forms(node: &Replica, page: &str, pickle: &[u8]) {
+    let ttl = Some(1_000);
+    for (name, value, ttl) in [
+        ("rewritten", json!("old"), None),
+        ("text", json!("hi"), None),
+        ("number", json!(5), ttl),
+        ("extended", json!("hi"), None),
+        ("long", json!(page), None),
+    ] {
+        old_forms::put(node, name, &value, ttl);
+    }
+    for (name, content, ttl) in [
+        ("created", json!("ada"), ttl),
+        ("saved", json!("ada"), ttl),
+        ("rewritten", json!("new"), ttl),
+        ("lasting", json!("old"), ttl),
+        ("page", json!(page), ttl),
+        ("binary", json!({"base64": "gGE="}), None),
+        ("pickle", json!({"base64": STANDARD.encode(pickle)}), None),
+    ] {
+        create_box(node, name, &content, ttl);
+    }
+    save_box(node, "saved", &json!("cart"), 1_000);
+    old_forms::put(node, "lasting", &json!("new"), None);
+    for (name, members) in [
+        ("extended", r#""expire":1000"#),
+        ("hash", r#""fields":{"f":"1","g":"2"}"#),
+        ("set", r#""add":["a"]"#),
+        ("counter", r#""increment":100"#),
+        ("counter", r#""increment":1"#),
+    ] {
+        old_forms::patch(node, name, members);
+    }
+}
+
+/// Writes keys of every kind, and returns what HTTP must show.
+fn fill(cluster: &Cluster, forms: Forms) -> Contents {
+    let page = "<p>\"€\"</p>\n".repeat(500);
+    let pickle = [b"\x80", page.as_bytes()].concat();
+    match forms {
+        Forms::Current => write_through_the_port(&cluster[0], &page, &pickle),
+        Forms::Old => write_old_forms(&cluster[0], &page, &pickle),
+    }
     cluster.await_convergence(TIMEOUT);
     let contents = json!({
         "created": "ada", "saved": "cart", "rewritten": "new", "page": page,
@@ -71,7 +116,7 @@ fn fill(cluster: &Cluster) -> Contents {
     });
     let entry = |(name, content): (&String, &Value)| {
         let value = if BOXES.contains(&name.as_str()) {
-            json!({field_of(&cluster[0], name): content})
+            json!({forms.box_field(): content})
         } else {
             content.clone()
         };
@@ -82,8 +127,8 @@ fn fill(cluster: &Cluster) -> Contents {
 
 #[test]
 fn reads_lists_batches_and_conflicts_show_the_same_forms() {
-    at_both_levels(|cluster| {
-        let contents = fill(cluster);
+    in_both_forms(|cluster, forms| {
+        let contents = fill(cluster, forms);
         let none = Metadata::none();
         let keys: Vec<_> = contents.keys().collect();
         for node in cluster.iter() {
@@ -102,10 +147,10 @@ fn reads_lists_batches_and_conflicts_show_the_same_forms() {
 
 #[test]
 fn a_watch_follows_saves_logouts_and_expiry() {
-    at_both_levels(|cluster| {
+    in_both_forms(|cluster, forms| {
         let query = "prefix=redis/&values=true";
         let mut watcher = Watcher::synced(&cluster[1].endpoint(), query);
-        let mut contents = fill(cluster);
+        let mut contents = fill(cluster, forms);
         watcher.until_copy_is(&contents);
         Watcher::start(&cluster[2].endpoint(), query).until_copy_is(&contents);
         let position = watcher.position();
@@ -117,10 +162,8 @@ fn a_watch_follows_saves_logouts_and_expiry() {
             "PEXPIRE rewritten 200",
         ];
         Client::of(&cluster[0]).run_all(changes);
-        contents.insert(
-            "redis/0/saved".to_owned(),
-            json!({field_of(&cluster[0], "saved"): "order"}),
-        );
+        // A save by the port replaces a box of either form.
+        contents.insert("redis/0/saved".to_owned(), json!({FIELD: "order"}));
         for name in ["created", "page", "rewritten"] {
             contents.remove(&format!("redis/0/{name}"));
         }
@@ -133,8 +176,8 @@ fn a_watch_follows_saves_logouts_and_expiry() {
 
 #[test]
 fn a_patch_changes_a_box_a_hash_or_a_counter_and_a_touch_moves_the_deadline() {
-    at_both_levels(|cluster| {
-        fill(cluster);
+    in_both_forms(|cluster, forms| {
+        fill(cluster, forms);
         let node = &cluster[1];
         let mut client = Client::of(&cluster[0]);
         let patch = |name: &str, members: &str| {
@@ -152,7 +195,7 @@ fn a_patch_changes_a_box_a_hash_or_a_counter_and_a_touch_moves_the_deadline() {
                 (json!("new"), &b"new"[..]),
                 (json!({"base64": "/w=="}), b"\xff"),
             ] {
-                let fields = json!({field_of(node, name): content});
+                let fields = json!({forms.box_field(): content});
                 patch(name, &format!(r#""fields":{fields}"#)).expect_result(200, "updated");
                 assert_eq!(client.call(&read).bytes(), bytes, "{name}");
                 assert_eq!(get(node, name).json()["value"], fields, "{name}");
@@ -175,8 +218,8 @@ fn a_patch_changes_a_box_a_hash_or_a_counter_and_a_touch_moves_the_deadline() {
 
 #[test]
 fn a_conditional_put_notices_a_save_but_no_touch() {
-    at_both_levels(|cluster| {
-        fill(cluster);
+    in_both_forms(|cluster, forms| {
+        fill(cluster, forms);
         let node = &cluster[1];
         let mut client = Client::of(&cluster[0]);
         for name in ["created", "rewritten"] {
@@ -196,8 +239,8 @@ fn a_conditional_put_notices_a_save_but_no_touch() {
 
 #[test]
 fn an_export_has_the_same_forms_and_its_import_restores_bytes_and_deadlines() {
-    at_both_levels(|cluster| {
-        let contents = fill(cluster);
+    in_both_forms(|cluster, forms| {
+        let contents = fill(cluster, forms);
         let export = cluster[1].cli(&["export"]).expect_code(0).stdout;
         let lines = export
             .lines()

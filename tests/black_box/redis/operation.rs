@@ -75,18 +75,17 @@ fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
 #[test]
 fn bad_settings_name_their_cause_and_a_blank_port_is_off() {
     let address = ports::loopback(ports::take());
-    for (flags, cause) in [
+    for (flag, cause) in [
         ("--redis-port=localhost:6379", "is not a whole number"),
         (
             &format!("--redis-port={}", address.port()),
             "is the port for HTTP",
         ),
-        ("--redis-port=1 --level=2", "is too low"),
         ("--redis-local=cache:", "such as redis/1/"),
         ("--redis-local=redis/1/*", "has a wildcard"),
     ] {
         let mut command = causet(&["replica", "--socket-address", &address.to_string()]);
-        command.args(flags.split(' '));
+        command.arg(flag);
         let output = run(command).expect_code(2);
         assert!(output.stderr.contains(cause), "{output:?}");
     }

@@ -1,4 +1,4 @@
-//! At level 4, each incarnation has its own fields and its own initial value.
+//! Each incarnation has its own fields and its own initial value.
 
 use std::time::Duration;
 

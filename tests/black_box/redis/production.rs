@@ -52,7 +52,6 @@ fn the_guides_nodes_serve_sessions_a_cache_locks_and_jobs_without_a_warning() {
     });
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_highest_level();
     let client = |node: usize, database| {
         let endpoint = redis::endpoint(&cluster[node]).without_token();
         let mut client = Client::open(&endpoint, TIMEOUT).unwrap();

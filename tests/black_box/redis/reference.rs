@@ -4,18 +4,18 @@ use crate::support::files::{TempDir, temp_dir};
 use crate::support::redis::Client;
 use crate::support::{Process, TIMEOUT, eventually, ports, tools};
 
-pub(super) struct RedisServer {
-    pub(super) process: Process,
-    pub(super) port: u16,
-    pub(super) dir: TempDir,
+pub(crate) struct RedisServer {
+    pub(crate) process: Process,
+    pub(crate) port: u16,
+    pub(crate) dir: TempDir,
 }
 
 impl RedisServer {
-    pub(super) fn start(flags: &[&str]) -> Option<Self> {
+    pub(crate) fn start(flags: &[&str]) -> Option<Self> {
         Self::start_program("redis-server", flags)
     }
 
-    pub(super) fn start_program(program: &str, flags: &[&str]) -> Option<Self> {
+    pub(crate) fn start_program(program: &str, flags: &[&str]) -> Option<Self> {
         let mut command = tools::require_program(program, &["--version"])?;
         let port = ports::take();
         let dir = temp_dir();
@@ -37,13 +37,13 @@ impl RedisServer {
         Some(server)
     }
 
-    pub(super) fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         eventually(TIMEOUT, "Redis listens", || {
             Client::open(&ports::loopback(self.port).into(), TIMEOUT)
         })
     }
 
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("redis://127.0.0.1:{}", self.port)
     }
 }

@@ -1,28 +1,21 @@
-//! The rules for writes that hold at levels 3 and 4 (ADR 42): each test makes concurrent writes at
-//! two sites, in a cut.
+//! The rules for writes (ADR 42): each test makes concurrent writes at two sites, in a cut.
 
 use super::story::{EAST, Story, WEST};
-use crate::support::files::temp_dir;
-use crate::support::redis::TwoSites;
 
 /// Runs `before` in the east, and `during` in a cut. Both sites must then give the replies `after`.
 #[track_caller]
 fn check(database: u8, before: &[&str], during: &[(usize, &str)], after: &[(&str, &str)]) {
-    let dir = temp_dir();
-    for sites in [TwoSites::at_level_3(&dir), TwoSites::start()] {
-        println!("at level {}", sites.cluster[EAST].level());
-        let mut story = Story::at(sites, database);
-        for command in before {
-            story.east(command);
-        }
-        story.cut();
-        for (site, command) in during {
-            story.run(*site, command);
-        }
-        story.heal();
-        for (command, reply) in after {
-            story.expect(command, reply);
-        }
+    let mut story = Story::in_database(database);
+    for command in before {
+        story.east(command);
+    }
+    story.cut();
+    for (site, command) in during {
+        story.run(*site, command);
+    }
+    story.heal();
+    for (command, reply) in after {
+        story.expect(command, reply);
     }
 }
 
@@ -95,18 +88,6 @@ fn a_logout_holds_if_the_session_id_is_used_again() {
         &during,
         &[("GET s", "guest"), ("TYPE s", "string")],
     );
-}
-
-#[test]
-fn the_latest_set_wins_in_a_cache_at_level_3() {
-    let dir = temp_dir();
-    Story::at(TwoSites::at_level_3(&dir), 1)
-        .east("SETEX price 500 low")
-        .cut()
-        .east("SETEX price 500 high")
-        .west("SETEX price 500 low")
-        .heal()
-        .expect("GET price", "low");
 }
 
 #[test]

@@ -231,7 +231,6 @@ fn a_script_without_keys_runs_at_the_global_home_if_its_database_is_global() {
         let nodes = ["east", "west"].map(|it| redis::site_node(it, &[("redis-global", prefix)]));
         let cluster = Cluster::spawn(nodes.into());
         cluster.await_connected();
-        cluster.await_highest_level();
         await_home_among(&cluster, &[0, 1], "global");
         let count = "return(redis.call('INCR',ARGV[1]))";
         let read = "return(redis.call('GET',ARGV[1]))";
@@ -264,7 +263,6 @@ mod long {
             .map(|limit| redis::node(&[("shard-count", "2"), ("bodies-max-bytes", limit)]));
         let cluster = Cluster::spawn(nodes.into());
         cluster.await_connected();
-        cluster.await_highest_level();
         let [mut large, mut small] = [0, 1].map(|it| Client::of(&cluster[it]).select(2));
         for shard in ["s0", "s1"] {
             let key = name_in(&cluster[0], shard, "due");

@@ -6,8 +6,7 @@ use serde_json::json;
 
 use super::sites::two_sites;
 use super::story::{EAST, Story, WEST};
-use crate::support::files::temp_dir;
-use crate::support::redis::{self, Client, TwoSites};
+use crate::support::redis::{self, Client};
 use crate::support::waiting::pause;
 use crate::support::{Metadata, slots};
 
@@ -66,34 +65,6 @@ fn a_script_that_has_read_the_values_rewrites_the_field() {
         .heal()
         .expect("HGET read f", "7")
         .expect("HGET blind f", "12");
-}
-
-#[test]
-fn the_new_commands_wait_for_level_5_and_none_raises_it() {
-    let dir = temp_dir();
-    let sites = TwoSites::at_level_3(&dir);
-    let node = &sites.cluster[EAST];
-    node.cli(&["level", "4"]).expect_code(0);
-    let mut client = Client::of(node).select(2);
-    let commands = [
-        "HINCRBY h f 1",
-        "ZINCRBY z 1 m",
-        "ZADD z INCR 1 m",
-        "INCRBYFLOAT n 1",
-        "SPOP s",
-        "APPEND k v",
-    ];
-    for command in commands {
-        let reply = client.call(command).to_string();
-        assert!(
-            reply.starts_with("-UNSUPPORTED") && reply.contains("causet level 5"),
-            "{reply}"
-        );
-    }
-    client.expect_all(&[("SADD s a", "1"), ("SMEMBERS s", "[a]"), ("DEL s", "1")]);
-    assert_eq!(node.level(), 4);
-    node.cli(&["level", "5"]).expect_code(0);
-    client.run_all(commands);
 }
 
 #[test]

@@ -36,7 +36,6 @@ pub(super) fn two_sites_with(settings: &[(&str, &str)]) -> TwoSites {
     let nodes =
         ["east", "west"].map(|it| site_node(it, timeouts::QUICK_RECOVERY).settings(settings));
     let (cluster, proxy) = Cluster::behind_proxy(nodes);
-    cluster.await_highest_level();
     for node in [0, 1] {
         await_home_among(&cluster, &[node], "site");
     }

@@ -1,15 +1,17 @@
-//! The strings of level 4: the last save wins, a logout holds, and a session is stored once.
+//! Strings: the last save wins, a logout holds, and a session is stored once.
 
 use std::ops::Range;
 use std::thread;
 
+use super::old_forms;
 use super::story::{EAST, Story, WEST};
-use crate::support::files::temp_dir;
+use crate::support::directories::copy_of;
+use crate::support::files::{TempDir, temp_dir};
 use crate::support::outages::{await_cut, stored};
 use crate::support::process::run_with_input;
 use crate::support::redis::{self, Client, TwoSites, incompressible};
 use crate::support::waiting::pause;
-use crate::support::{TIMEOUT, timeouts, until};
+use crate::support::{Cluster, TIMEOUT, timeouts, until};
 
 /// The sizes of a store with so many values from [`large`].
 const ONE_COPY: Range<u64> = 20_000..24_000;
@@ -173,21 +175,17 @@ fn a_changed_session_is_stored_once_however_it_began() {
 }
 
 #[test]
-fn a_box_from_level_3_is_freed_by_its_next_save_and_ends_with_a_logout() {
-    let dir = temp_dir();
-    let mut story = Story::at(TwoSites::at_level_3(&dir), 0);
-    story
-        .east(&format!(
-            "SETEX s 1000 {}; SETEX s 1000 {}",
-            large("ada"),
-            large("cart")
-        ))
-        .east("SETEX ended 1000 bob; SETEX ended 1000 cart")
-        .east("SETEX idle 1000 eve; SETEX idle 1000 cart");
-    story.sites.cluster[EAST]
-        .cli(&["level", "4"])
-        .expect_code(0);
-    story.sites.cluster.await_level(4);
+fn a_box_of_format_4_is_freed_by_its_next_save_and_ends_with_a_logout() {
+    let mut story = Story::in_database(0);
+    let east = &story.sites.cluster[EAST];
+    for (name, created, saved) in [
+        ("s", large("ada"), large("cart")),
+        ("ended", "bob".into(), "cart".into()),
+        ("idle", "eve".into(), "cart".into()),
+    ] {
+        old_forms::create_box(east, name, &created.into(), Some(1_000));
+        old_forms::save_box(east, name, &saved.into(), 1_000);
+    }
     story
         .cut()
         .east("DEL ended; SETEX idle 1000 order")
@@ -197,6 +195,38 @@ fn a_box_from_level_3_is_freed_by_its_next_save_and_ends_with_a_logout() {
         .expect("MGET ended idle", "[nil order]")
         .expect("GET s", &large("order"))
         .await_bytes(ONE_COPY);
+}
+
+/// Starts two sites whose keys `old-box` and `old-hash` were created in storage format 4.
+fn sites_with_stored_keys(dir: &TempDir) -> Story {
+    timeouts::detect_silence();
+    let nodes = ["replica-1", "replica-2"].map(|name| {
+        let data = copy_of("directory-5", name, dir);
+        redis::node(timeouts::QUICK_RECOVERY).settings(&[("data-dir", &data)])
+    });
+    let (cluster, proxy) = Cluster::behind_proxy(nodes);
+    Story::at(TwoSites { cluster, proxy }, 0)
+}
+
+#[test]
+fn a_logout_of_stored_keys_of_format_4_holds_against_later_saves() {
+    sites_with_stored_keys(&temp_dir())
+        .cut()
+        .east("DEL old-box old-hash")
+        .west("SETEX old-box 1000 order; HSET old-hash seen now")
+        .heal()
+        .expect("EXISTS old-box old-hash", "0");
+}
+
+#[test]
+fn concurrent_changes_of_stored_keys_of_format_4_merge() {
+    sites_with_stored_keys(&temp_dir())
+        .cut()
+        .east("SETEX old-box 1000 order; HDEL old-hash f; INCRBY old-counter 10")
+        .west("SETEX old-box 2000 cart; HSET old-hash h west; INCRBY old-counter 20")
+        .heal()
+        .expect("MGET old-box old-counter", "[order 131]")
+        .expect("HGETALL old-hash", "[g old h west]");
 }
 
 #[test]

@@ -84,7 +84,6 @@ impl Deployment {
         });
         let cluster = Cluster::spawn(nodes.into());
         cluster.await_connected();
-        cluster.await_highest_level();
         let addresses = SITES.map(|_| ports::loopback(ports::take()));
         let balancers = [0, 1].map(|site| {
             let recipe = haproxy::recipe("balance roundrobin", SITES[site].map(|it| &cluster[it]))

@@ -45,7 +45,6 @@ fn a_small_container_survives_mixed_requests_at_the_limits_with_its_peer_up_and_
     let span = Duration::from_secs(phase_seconds.into()) / rounds;
     let node = Endpoint::from(cluster.published(A));
     let mix = Mix::new();
-    send(&node, &requests::raise_level(), &[200]);
 
     let run_phase = |name: &str, first_round: u32, running: &[usize]| {
         let mut report = Report {

@@ -20,7 +20,6 @@ fn a_message_waits_for_a_near_owner_that_has_lost_its_link_to_the_writer() {
     });
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_highest_level();
     let [east, west] = [[0, 1], [2, 3]].map(|it| await_home_among(&cluster, &it, "site"));
     let [mut publisher, mut listener, mut reader] =
         [east, west, west].map(|it| Client::of(&cluster[it]));

@@ -27,7 +27,6 @@ fn two_sites(path: Path) -> Option<(Wan, Cluster)> {
     timeouts::detect_silence();
     let cluster = Cluster::spawn([0, 0, 1, 1].map(|it| node(&wan, it)).into());
     cluster.await_connected();
-    cluster.await_highest_level();
     redis::await_home_among(&cluster, SITES.as_flattened(), "global");
     for nodes in SITES {
         redis::await_home_among(&cluster, &nodes, "site");
@@ -194,7 +193,6 @@ fn global_decisions_during_a_repair_send_no_command_to_a_far_owner() {
     timeouts::detect_silence();
     let cluster = Cluster::spawn(vec![node(&wan, 0), node(&wan, 1)]);
     cluster.await_connected();
-    cluster.await_highest_level();
     let home = redis::await_home_among(&cluster, &[0, 1], "global");
     wan.partition(0);
     cluster.await_separation();

@@ -23,7 +23,6 @@ fn start(sites: &[&str], settings: &[(&str, &str)]) -> Option<(Wan, Cluster)> {
     };
     let cluster = Cluster::spawn(nodes.map(node).collect());
     cluster.await_connected();
-    cluster.await_highest_level();
     Some((wan, cluster))
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::rigs::wan::{Path, Wan};
 use crate::support::files::{TempDir, path_in, temp_dir};
-use crate::support::requests::{patch, raise_level};
+use crate::support::requests::patch;
 use crate::support::waiting::pause;
 use crate::support::{
     Cluster, Connection, Endpoint, Metadata, Replica, Request, TIMEOUT, timeouts, until,
@@ -191,7 +191,6 @@ fn start(wan: &Wan, dir: &TempDir) -> Cluster {
     });
     let cluster = Cluster::spawn(nodes.into());
     await_whole(&cluster);
-    cluster[0].request(&raise_level()).expect_status(200);
     cluster
 }
 

@@ -8,11 +8,9 @@ use serde_json::{Value, json};
 use super::{INCREMENT, assert_value, patch};
 use crate::api::batches::column;
 use crate::support::contents::{Contents, assert_serves};
-use crate::support::directories::upgraded_cluster_in;
 use crate::support::events::Watcher;
-use crate::support::files::temp_dir;
 use crate::support::process::run_with_input;
-use crate::support::requests::{self, batch_get, batch_write, raise_level};
+use crate::support::requests::{self, batch_get, batch_write};
 use crate::support::shards::sharded;
 use crate::support::{Cluster, Metadata, Replica, TIMEOUT};
 
@@ -41,7 +39,6 @@ fn simultaneous_increments_at_one_replica_each_return_another_value() {
 #[test]
 fn patches_on_both_sides_of_a_partition_merge() {
     let (cluster, proxy) = Cluster::with_proxy(2);
-    cluster[0].request(&raise_level()).expect_status(200);
     cluster[0].create("o", r#"{"kept":0,"gone":0}"#);
     cluster[0].create("s", r#"["gone","kept"]"#);
     cluster.await_convergence(TIMEOUT);
@@ -179,17 +176,13 @@ fn any_node_patches_any_key_and_every_kind_of_read_shows_the_merged_values() {
     cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
         assert_every_read_shows(replica, &contents, &metadata);
-        replica.await_gauge("causet_level", 5);
         replica.await_gauge("causet_patches_waiting", 0);
     }
 
-    // An export holds plain JSON, so its import needs no level and can be patched in turn.
+    // An export holds plain JSON, which can be patched again after its import.
     let export = cluster[1].cli(&["export"]).expect_code(0).stdout;
-    let dir = temp_dir();
-    let upgraded = upgraded_cluster_in(&dir, 1);
-    let restored = &upgraded[0];
+    let restored = &Replica::start();
     run_with_input(restored.cli_command(&["import", "-"]), &export).expect_code(0);
     assert_every_read_shows(restored, &contents, &Metadata::none());
-    assert_eq!(restored.level(), 1);
     assert_eq!(patch(restored, "n0", INCREMENT).json()["value"], 45);
 }

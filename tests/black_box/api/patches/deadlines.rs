@@ -135,7 +135,6 @@ fn a_malformed_expire_or_if_exists_is_named_and_changes_nothing() {
 #[test]
 fn batches_snapshots_lists_and_exports_show_the_deadline_of_a_touch() {
     let cluster = sharded(4, 2);
-    cluster.await_highest_level();
     let keys = ["a", "b", "c", "d"];
     let puts = keys.map(|key| json!({"key": key, "value": {"x": 1}, "ttl": 60}));
     let written = cluster[0].request(&batch_write(&json!(puts), &Metadata::none()));

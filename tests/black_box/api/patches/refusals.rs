@@ -4,8 +4,6 @@ use serde_json::json;
 
 use super::{INCREMENT, assert_value, patch, value};
 use crate::api::batches::column;
-use crate::support::directories::upgraded_cluster_in;
-use crate::support::files::temp_dir;
 use crate::support::requests::batch_write;
 use crate::support::{Metadata, Replica, Request, Response, slots};
 
@@ -24,10 +22,8 @@ fn additions(count: usize) -> String {
 }
 
 #[test]
-fn a_malformed_patch_gets_400_and_does_not_raise_the_level() {
-    let dir = temp_dir();
-    let cluster = upgraded_cluster_in(&dir, 1);
-    let replica = &cluster[0];
+fn a_malformed_patch_gets_400() {
+    let replica = &Replica::start();
     let long_id = format!(r#""increment":1,"id":"{}x""#, "é".repeat(128));
     for members in [
         r#""ttl":1"#,
@@ -58,7 +54,7 @@ fn a_malformed_patch_gets_400_and_does_not_raise_the_level() {
         let body = response.expect_error(400, "Patch is malformed").json();
         assert!(body["detail"].is_string(), "{members:.80}");
     }
-    assert_eq!((value(replica, "k"), replica.level()), (None, 1));
+    assert_eq!(value(replica, "k"), None);
     patch(replica, "k", &additions(10_000)).expect_status(201);
 }
 

@@ -5,17 +5,16 @@ use serde_json::json;
 use super::{INCREMENT, assert_value, patch, value};
 use crate::api::batches::column;
 use crate::support::proxy::Proxy;
-use crate::support::requests::{self, batch_write, forced_delete, raise_level};
+use crate::support::requests::{self, batch_write, forced_delete};
 use crate::support::shards::sharded;
 use crate::support::timeouts::{QUICK_RECOVERY, detect_silence};
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, slots, until};
 
-/// Starts two connected replicas that take patches in a partition.
+/// Starts two connected replicas that notice a partition.
 pub(super) fn pair() -> (Cluster, Proxy) {
     detect_silence();
     let (cluster, proxy) = Cluster::with_proxy_and_settings(2, QUICK_RECOVERY);
     cluster.await_watermarks();
-    cluster[0].request(&raise_level()).expect_status(200);
     (cluster, proxy)
 }
 

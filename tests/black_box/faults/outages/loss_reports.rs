@@ -47,7 +47,6 @@ fn lost_data_is_reported_across_restarts_until_it_is_dismissed() {
     let nodes = nodes.into_iter().enumerate();
     let nodes = nodes.map(|(n, node)| node.settings(&[("data-dir", &path(n))]));
     let mut cluster = start(nodes, &[""; 4]);
-    cluster.await_highest_level();
     let lose_s0 = |cluster: &mut Cluster| {
         write_keys(&cluster[1]);
         cluster.await_watermarks();
@@ -89,7 +88,6 @@ fn lost_data_is_reported_across_restarts_until_it_is_dismissed() {
 fn dropped_deletes_are_reported_across_restarts_until_they_are_dismissed() {
     let dir = temp_dir();
     let mut cluster = cluster_in(&dir, 3, &[("tombstones-max", "4")]);
-    cluster.await_highest_level();
     cluster[2].kill();
     cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
     let drop_deletes = |node: &Replica| {
@@ -116,7 +114,7 @@ fn dropped_deletes_are_reported_across_restarts_until_they_are_dismissed() {
     assert!(output.stderr.contains(&format!("{away} (not reached")));
     assert_eq!(
         serde_json::from_str::<Value>(&output.stdout).unwrap(),
-        json!({"dismissed": cluster.names_of(&[0, 1]), "unreached": [away], "outdated": []})
+        json!({"dismissed": cluster.names_of(&[0, 1]), "unreached": [away]})
     );
     cluster[1].await_gauge(DROPPED, 0);
     assert!(!is_reported_after_crash(&mut cluster[0]));

@@ -10,9 +10,7 @@ use crate::support::{Cluster, slots};
 
 /// One script on each line.
 const SCRIPTS: &str = include_str!("scripts.txt");
-/// Further ones, for the kinds of result that are wrong at a home of 0.5.0.
-const CORRECTED_SCRIPTS: &str = include_str!("corrected_scripts.txt");
-/// Idioms of Lua 5.1 that fail at a home of 0.6.0 or earlier.
+/// Idioms of Lua 5.1 that later versions of Lua lack.
 const IDIOMS: &[&str] = &[
     "local function f(...) return {#arg, arg.n, arg[1], arg[2]} end return {f(), f('a', 'b')}",
     "local function f(a, ...) return {a, arg.n, arg[3]} end return f(1, nil, nil, 4)",
@@ -63,18 +61,12 @@ fn compare_in(protocol: u64) {
 }
 
 pub(super) fn compare_at(cluster: &Cluster, protocol: u64) {
-    let [home, node] = home_first(cluster).map(|it| &cluster[it]);
+    let [_, node] = home_first(cluster).map(|it| &cluster[it]);
     let Some(mut pair) = Pair::start(node) else {
         return;
     };
     pair.compare(&[command(["HELLO", &protocol.to_string()])]);
-    let info = redis::Client::of(home).call("INFO server").to_string();
-    let is_upgrade = std::env::var_os("CAUSET_TEST_EARLIER_BINARY").is_some();
-    let has_corrections = !(is_upgrade && info.contains("causet_version:0.5."));
-    let corrected = CORRECTED_SCRIPTS.lines().filter(|_| has_corrections);
-    let has_idioms = has_corrections && !(is_upgrade && info.contains("causet_version:0.6."));
-    let idioms = IDIOMS.iter().copied().filter(|_| has_idioms);
-    for source in SCRIPTS.lines().chain(corrected).chain(idioms) {
+    for source in SCRIPTS.lines().chain(IDIOMS.iter().copied()) {
         pair.compare(&[
             command(["EVAL", source, "2", "k1", "k2", "10", "text"]),
             command(["FLUSHALL"]),

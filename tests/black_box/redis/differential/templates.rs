@@ -79,7 +79,7 @@ GET|TTL|DEL|INCR|PERSIST|GETDEL|WATCH w; SET|SETNX w new; SETEX w $seconds new; 
 HSET|HSETNX w f|g new; HDEL w f|g; SADD w new; SREM|ZREM w old|new; ZADD w 2 old|new; SET $s $value
 UNWATCH; SELECT 0|1";
 
-/// The commands of level 5 for strings and keys. `$f` is a key that only gets numbers, whose
+/// Commands that edit strings and move keys. `$f` is a key that only gets numbers, whose
 /// fractions are binary, so that the sums of both servers are exact.
 pub(super) const STRING_EDITS: &str = "\
 APPEND $s $value; SETRANGE $s 0|1|7|3000|-1|x|536870912 $value; MSETNX $s $value; MSETNX $s $value $s $value

@@ -265,7 +265,6 @@ fn a_crash_in_another_site_closes_subscribers_only_while_the_blocking_pops_are_h
     let nodes = ["east", "west", "west"].map(|it| redis::site_node(it, HOMES));
     let mut cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_highest_level();
     redis::await_home_among(&cluster, &[0], "site");
     let publisher = redis::await_home_among(&cluster, &[1, 2], "site");
     let mut subscriber = Client::of(&cluster[0]);

@@ -62,7 +62,6 @@ fn the_loss_of_another_sites_home_also_closes_a_connection_at_a_node_that_is_no_
     let nodes = ["east", "west", "west"].map(|it| redis::site_node(it, ROLES));
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_highest_level();
     let node = &cluster[3 - redis::await_home_among(&cluster, &[1, 2], "site")];
     Client::of(node).select(2).expect("BRPOP jobs 0.01", "nil");
     cluster[0].freeze();
@@ -143,7 +142,6 @@ fn a_take_over_drains_a_lost_site_outlasts_a_restart_and_ends_when_the_site_is_b
     let nodes = ["east", "west", "west"].map(|it| redis::site_node(it, ROLES));
     let mut cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_highest_level();
     Client::of(&cluster[0])
         .select(2)
         .run_all(["RPUSH jobs a b c d"]);

@@ -25,7 +25,6 @@ fn two_sharded_sites() -> (Cluster, Proxy, [usize; 2]) {
             .settings(&settings)
             .settings(&[("zone", it)])
     }));
-    cluster.await_highest_level();
     redis::await_home_among(&cluster, &[2, 3], "site");
     let home = redis::await_home_among(&cluster, &[0, 1], "site");
     (cluster, proxy, [home, 1 - home])

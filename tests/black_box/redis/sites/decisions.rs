@@ -3,7 +3,6 @@
 use std::thread;
 
 use super::{GLOBAL, clients, home_first, restart_home};
-use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, DATABASES};
 use crate::support::{Cluster, TIMEOUT, slots, until};
 
@@ -33,7 +32,6 @@ fn increments_of_parts_under_a_global_prefix_lose_no_count_between_sites() {
     let nodes = ["east", "east", "west"].map(|it| redis::site_node(it, GLOBAL));
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_highest_level();
     redis::await_home_among(&cluster, &[0, 1, 2], "global");
     let count = |mut client: Client| {
         for _ in 0..20 {
@@ -131,9 +129,8 @@ fn a_transaction_sees_an_undone_write_by_http_and_fails_after_a_change_of_the_ho
 }
 
 #[test]
-fn decisions_work_at_level_3_except_for_sorted_sets() {
-    let dir = temp_dir();
-    let cluster = redis::sharded_at_level_3(&dir, &[GLOBAL, &[("redis-site", "east")]].concat());
+fn decisions_work_in_a_site_with_two_shards() {
+    let cluster = redis::site(4, &[GLOBAL, &[("shard-count", "2")]].concat());
     let [_, mut client] = clients(&cluster);
     client.expect_all(&[
         ("SET lock a NX EX 900", "OK"),
@@ -145,10 +142,9 @@ fn decisions_work_at_level_3_except_for_sorted_sets() {
         ("HINCRBY global:h f 4", "5"),
         ("MULTI", "OK"),
         ("EXEC", "nil"),
-        ("ZINCRBY global:z 1 m", "-UNSUPPORTED"),
+        ("ZINCRBY global:z 1 m", "1"),
     ]);
     client.expect_ttl("global:h", 1_000);
-    assert!(cluster.iter().all(|it| it.level() == 3));
 }
 
 #[test]

@@ -158,7 +158,6 @@ fn only_global_keys_wait_for_another_site() {
             .into(),
     );
     cluster.await_connected();
-    cluster.await_highest_level();
     let home = await_home_among(&cluster, &[0, 1], "global");
     let [mut local, mut global] = [(); 2].map(|()| Client::of(&cluster[1 - home]));
     global.expect_all(&[("SETNX global:lock a", "1"), ("WAIT 1 0", "1")]);

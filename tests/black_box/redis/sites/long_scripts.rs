@@ -8,7 +8,7 @@ use crate::support::redis::{self, Client, await_home_among};
 use crate::support::waiting::sleep;
 use crate::support::{Cluster, Metadata, Replica, TIMEOUT, slots, timeouts, until};
 
-/// A span is long after this time, and would have ended in release 0.6.0.
+/// A span is long after this time.
 const LONG: Duration = Duration::from_millis(400);
 
 const ENDLESS_WRITER: &str = "while true do redis.call('INCR', KEYS[1]) end";
@@ -65,7 +65,6 @@ fn a_script_removes_by_rank_what_it_has_read_although_another_site_adds_and_publ
     let nodes = ["east", "east", "west"].map(|it| redis::site_node(it, &[]));
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_highest_level();
     let home = await_home_among(&cluster, &[0, 1], "site");
     await_home_among(&cluster, &[2], "site");
     let [mut listener, mut reader] = [(); 2].map(|()| Client::of(&cluster[1 - home]));

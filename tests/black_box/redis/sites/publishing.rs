@@ -31,7 +31,6 @@ fn messages_follow_their_writes_and_keep_their_order_across_sites_and_shards() {
     let nodes = ["east", "east", "west", "west"]
         .map(|it| redis::site_node(it, &[("shard-count", "2"), ("zone", it)]));
     let (cluster, proxy) = Cluster::behind_proxy(nodes);
-    cluster.await_highest_level();
     let [east, _] = [[0, 1], [2, 3]].map(|it| await_home_among(&cluster, &it, "site"));
     let keys = ["s0", "s1"].map(|it| name_in(&cluster[0], it, "k"));
     let [mut publisher, mut writer] = [east, 1 - east].map(|it| Client::of(&cluster[it]).select(2));

@@ -99,7 +99,6 @@ fn a_login_within_a_transaction_aborts_it_at_every_node() {
 fn wait_and_tokens_cover_relayed_writes() {
     let nodes = ["east", "east", "west"].map(|it| redis::site_node(it, &[]));
     let (cluster, proxy) = Cluster::behind_proxy(nodes);
-    cluster.await_highest_level();
     let home = redis::await_home_among(&cluster, &[0, 1], "site");
     let [mut at_home, mut relayed, mut west] =
         [home, 1 - home, 2].map(|it| Client::of(&cluster[it]));

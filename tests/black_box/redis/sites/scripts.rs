@@ -22,7 +22,6 @@ fn a_script_reaches_the_global_home_within_its_pipeline_and_must_declare_a_globa
     let nodes = ["east", "east", "west"].map(|it| redis::site_node(it, GLOBAL));
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
-    cluster.await_highest_level();
     await_home_among(&cluster, &[0, 1, 2], "global");
     for (count, mut client) in (1..).zip(cluster.iter().map(Client::of)) {
         let source = format!("return(redis.call('INCR',KEYS[1]))--{count}");

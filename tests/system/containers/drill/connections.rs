@@ -54,6 +54,10 @@ impl Timer for Https {
 }
 
 impl Connections for Https {
+    #[expect(
+        clippy::unused_async_trait_impl,
+        reason = "it blocks, and must do so only once it is awaited"
+    )]
     async fn send(&mut self, node: usize, call: &Call<'_>) -> Result<Answer, Failure> {
         let mut connection = self
             .connection(node)

@@ -293,13 +293,17 @@ impl Machines for Containers {
         }
     }
 
+    #[expect(
+        clippy::unused_async_trait_impl,
+        reason = "it blocks, and must do so only once it is awaited"
+    )]
     async fn has_caught_up(&self, node: usize) -> bool {
         http::status(&self.endpoints[node], "/ready?caught-up") == Some(200)
     }
 
     fn metrics(&self, node: usize) -> String {
         let response = http::request(&self.endpoints[node], &Request::new("GET", "/metrics"));
-        response.map(|it| it.text().to_owned()).unwrap_or_default()
+        response.map_or_default(|it| it.text().to_owned())
     }
 }
 

@@ -185,6 +185,10 @@ impl Timer for Resp {
 }
 
 impl Connections for Resp {
+    #[expect(
+        clippy::unused_async_trait_impl,
+        reason = "it blocks, and must do so only once it is awaited"
+    )]
     async fn send(&mut self, node: usize, call: &Call<'_>) -> Result<Answer, Failure> {
         let key = call.key;
         let command = match &call.action {

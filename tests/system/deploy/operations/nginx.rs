@@ -99,7 +99,7 @@ fn the_largest_value_and_the_bodies_of_get_and_delete_pass() {
     let value = "v".repeat((8 << 20) - r#"{"value":""}"#.len());
     let put = |value| Request::new("PUT", "/kvs/k").body(format!(r#"{{"value":"{value}"}}"#));
     send(put(value.clone())).expect_status(201);
-    assert!(nginx.endpoint.fetch("/causet/kvs/k").json()["value"] == value);
+    assert_eq!(nginx.endpoint.fetch("/causet/kvs/k").json()["value"], value);
     send(put(value + "v")).expect_error(413, "Value is too large");
 
     for request in [requests::get, requests::delete] {
@@ -198,7 +198,7 @@ fn every_method_fails_over_from_killed_nodes() {
         let metadata = created.expect_status(201).metadata();
         let patient = |request: Request| send(&request.waiting()).unwrap();
         let found: Value = patient(requests::get(key, &metadata)).json();
-        assert!(found["value"] == value);
+        assert_eq!(found["value"], value);
         patient(requests::delete(key, &metadata)).expect_status(200);
     }
     cluster[2].kill();
