@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn a_file_without_entries_is_valid() {
         for text in ["", "\n", "# nothing yet\r\n"] {
-            assert_eq!(parse(text).unwrap().sorted(), []);
+            assert_eq!(parse(text).unwrap().sorted().len(), 0);
         }
     }
 

@@ -138,11 +138,8 @@ fn users_like_and_comment_at_both_sites_through_a_cut_and_the_loss_of_a_site() {
         user.page().await_texts(".comment .text", &all);
         browser.await_texts(".comment .count", &["0", "0", "0", "0", "1", "2"]);
         browser.await_text(".comment .name", "<i>Bob</i>");
-        assert!(
-            browser
-                .texts(".comment img, .comment b, .comment i")
-                .is_empty()
-        );
+        let markup = browser.texts(".comment img, .comment b, .comment i");
+        assert_eq!(markup, [""; 0]);
     }
 
     // Oslo dies with a comment that Lisbon lacks.
