@@ -108,8 +108,10 @@ mod tests {
     /// Returns the digest of a replica that has the only writer's writes up to `applied_ms`.
     fn digest(applied_ms: u64, watermark_ms: u64, hash: &str) -> Digest {
         let write = write_id(1, applied_ms);
-        let mut state = RangeState::default();
-        state.slots = SlotSet::all();
+        let mut state = RangeState {
+            slots: SlotSet::all(),
+            ..RangeState::default()
+        };
         state.coverage.clock.raise(write.writer, write.timestamp);
         Digest {
             domain: "0/1".to_owned(),
