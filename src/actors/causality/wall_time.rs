@@ -36,32 +36,27 @@ impl Causality {
         if ahead_ms.is_some() && gauge.get() == 0 {
             log::warn!("timestamps are {seconds} s ahead of the clock; values may expire early");
         }
-        gauge.set(crate::metrics::as_gauge(seconds));
+        gauge.set(as_gauge(seconds));
     }
 
     /// Records the largest amount by which a peer's wall clock has been ahead of this node's. Logs
     /// a warning when that amount first exceeds `max-drift-ms`.
     pub(super) fn update_clock_gauges(&mut self, peer: Member, peer_wall_ms: u64) {
-        let ahead = peer_wall_ms.saturating_sub(self.parts.wall.now_ms());
+        let ahead_ms = peer_wall_ms.saturating_sub(self.parts.wall.now_ms());
         let reported = &mut self.reported.clock_ahead_ms;
-        if reported.get(&peer).is_some_and(|most| ahead <= *most) {
+        if reported.get(&peer).is_some_and(|most| ahead_ms <= *most) {
             return;
         }
-        reported.insert(peer, ahead);
-        let peer = peer.to_string();
-        let metrics = &self.parts.metrics;
-        let seconds = metrics.clock_ahead.with_label_values(&[&peer]);
-        let millis = metrics.clock_ahead_ms.with_label_values(&[&peer]);
-        let ahead_ms = as_gauge(ahead);
-        if ahead_ms > millis.get() {
-            let limit = as_gauge(self.parts.config.replica.max_drift_ms);
-            if ahead_ms > limit && millis.get() <= limit {
-                log::warn!(
-                    "the clock of {peer} is {ahead_ms} ms ahead of this node's, more than max-drift-ms allows"
-                );
-            }
-            millis.set(ahead_ms);
-            seconds.set(Duration::from_millis(ahead).as_secs_f64());
+        reported.insert(peer, ahead_ms);
+        let gauges = &self.parts.metrics.clock_ahead;
+        let gauge = gauges.with_label_values(&[&peer.to_string()]);
+        let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
+        let rise = gauge.get()..seconds(ahead_ms);
+        if rise.contains(&seconds(self.parts.config.replica.max_drift_ms)) {
+            log::warn!(
+                "the clock of {peer} is {ahead_ms} ms ahead of this node's, more than max-drift-ms allows"
+            );
         }
+        gauge.set(rise.start.max(rise.end));
     }
 }

@@ -99,7 +99,7 @@ fn an_export_treats_no_value_as_expired_while_the_time_is_pending() {
 }
 
 #[test]
-fn the_gauges_show_the_largest_lead_of_a_peers_clock() {
+fn the_gauge_shows_the_largest_lead_of_a_peers_clock() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         for ahead_ms in [1_500, 200] {
@@ -109,9 +109,7 @@ fn the_gauges_show_the_largest_lead_of_a_peers_clock() {
         }
         let metrics = &node.metrics;
         let peer = member(2).to_string();
-        let millis = metrics.clock_ahead_ms.with_label_values(&[&peer]).get();
         let seconds = metrics.clock_ahead.with_label_values(&[&peer]).get();
-        assert_eq!(millis, 1_500);
         assert!((seconds - 1.5).abs() < 1e-9, "{seconds}");
     });
 }
