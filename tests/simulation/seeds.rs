@@ -64,10 +64,10 @@ fn a_watch_is_reset_after_an_empty_start_with_a_slow_clock() {
 }
 
 /// A node compares all keys with four owners in turn, at round trips of 600 ms. The judge's bound
-/// does not grow with the number of pages, so the seed's own pages of 1 kB would exceed it.
+/// does not grow with the number of pages, so the seed's own pages of 1 kB could exceed it.
 #[test]
 fn a_merge_with_four_distant_owners_settles_in_time_with_pages_of_the_usual_size() {
-    let batch = run_all(7_700_190..7_700_191, |seed| {
+    let batch = run_all(7_702_655..7_702_656, |seed| {
         let plan = Plan::with_reshards(seed)
             .at_distance()
             .with_batches()
@@ -392,7 +392,7 @@ mod long {
     #[test]
     #[ignore = "second tier"]
     fn a_merge_with_many_distant_owners_settles_in_time_and_holds_up_no_reshard() {
-        for seed in [9_908_126, 9_908_017] {
+        for seed in [9_908_977, 9_908_017] {
             let batch = run_all(seed..seed + 1, |seed| {
                 let plan = Plan::with_reshards_and_lifecycle_faults(seed)
                     .with_accidents()
