@@ -17,12 +17,12 @@ use causet::core::request::{
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{
-    FragmentQuery, PageLimits, PageQuery, Paging, ServedPages, StagedPage, StagingStep, Store,
+    FragmentQuery, PageLimits, PageQuery, ServedPages, StagedPage, StagingStep, Store,
 };
 use causet::core::write::score::Score;
 use causet::core::write::{Content, Value, Version, Write};
 
-use crate::testing::{increment, text_at, write_id, write_with_strings, writer};
+use crate::testing::{increment, text_at, write_for, write_id, writer};
 
 /// The visits of cells and summaries that a command may take, at any age.
 const COMMAND_VISITS_MAX: usize = 5_000;
@@ -108,8 +108,7 @@ impl AgeingKey {
         let id = write_id(1, self.now_ms);
         self.commands.measure(|| {
             self.store.prepare_for(request);
-            let mut write: Write =
-                write_with_strings(&self.store, request, id, id.timestamp).unwrap();
+            let mut write: Write = write_for(&self.store, request, id, id.timestamp).unwrap();
             if request.change == Change::Delete {
                 write.version = Arc::new(Version {
                     id,
@@ -237,9 +236,9 @@ impl AgeingKey {
         let limits = PageLimits { bytes: 64 << 10 };
         let mut served = ServedPages::numbered_after(0);
         let mut member = Store::default();
-        let (mut page, rest) = self.steps.measure(|| {
-            served.read_page(&self.store, vec![query], limits, limits, Paging::AllCells)
-        });
+        let (mut page, rest) = self
+            .steps
+            .measure(|| served.read_page(&self.store, vec![query], limits, limits));
         if let Some(rest) = rest {
             let begin = StagingStep::Begin {
                 number: 1,

@@ -1,5 +1,7 @@
 //! Checks the frame decoder of links: on any frames in any pieces, and on damaged bytes.
 
+use std::sync::Arc;
+
 use causet::core::id::timestamp::Timestamp;
 use causet::core::wire::link::{
     Acknowledgement, FRAME_MAX_BYTES, Frame, FrameDecoder, HeartbeatFrame,
@@ -34,7 +36,11 @@ fn any_frame() -> impl Strategy<Value = Frame> {
             progress: progress.into(),
         })
     });
-    let push = (any_writer(), vec(any_write(), 0..3)).prop_map(|(writer, writes)| {
+    let push = (any_writer(), vec(any_write(), 0..3)).prop_map(|(writer, mut writes)| {
+        // A push names its writer once, for all of its writes.
+        for write in &mut writes {
+            Arc::make_mut(&mut write.version).id.writer = writer;
+        }
         Frame::Push(WriteBatch {
             writer,
             previous_timestamp: Timestamp::ZERO,

@@ -3,8 +3,12 @@
 //! A random history mixes plain, conditional and patching writes with pushes, repairs and map
 //! changes. The judge is the store: when it gets a client's write, it checks the request again.
 //! That check must succeed and lead to the same write, or the gate has relied on an outdated one.
+//!
+//! The gate does not repeat the check of an unconditional patch for a peer's patch (protocol §22).
+//! The two are concurrent, and may begin an incarnation each. Such a patch must therefore follow
+//! from the store without the patches that were pushed since its check.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use causet::core::Millis;
@@ -17,7 +21,8 @@ use causet::core::metadata::{Metadata, token_at};
 use causet::core::replica::ReplicaEvent;
 use causet::core::request::{Change, ClientWrite};
 use causet::core::sharding::map::{MapOrigin, ShardMap};
-use causet::core::wire::{Level, WriteBatch};
+use causet::core::store::Store;
+use causet::core::wire::WriteBatch;
 use causet::core::write::{Content, Value};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -111,6 +116,9 @@ struct World {
     peer: Node,
     keys: [Key; 3],
     verdicts: VecDeque<GateEvent<Channel>>,
+    /// For each key, the store without the peer's patches since the key's last check of a patch.
+    /// A peer's version or a repair removes the entry, because the gate must then check again.
+    checked_stores: BTreeMap<Key, Store>,
     clients: Vec<Rc<Client>>,
     /// Both the monotonic and the wall time.
     now: Millis,
@@ -120,12 +128,12 @@ impl World {
     fn new() -> Self {
         let mut node = Node::empty(1, &[2, 3, 4]);
         node.has_lagging_store = true;
-        node.allow_level(Level::Mergeable);
         Self {
             node,
             peer: Node::empty(2, &[1, 3, 4]),
             keys: keys(),
             verdicts: VecDeque::new(),
+            checked_stores: BTreeMap::new(),
             clients: Vec::new(),
             now: 1_000,
         }
@@ -206,11 +214,24 @@ impl World {
             GateEffect::Check(check) => {
                 let pending = &check.pending;
                 let verdict = store.check_write(&pending.write, check.context, pending.reply.now());
+                if pending.write.change.as_patch().is_some() {
+                    let mut copy = Store::default();
+                    copy.apply_all(store.writes().collect());
+                    self.checked_stores.insert(pending.write.key.clone(), copy);
+                }
                 self.verdicts.push_back(GateEvent::Checked(check, verdict));
             }
             GateEffect::Commit(commit) => self.judge_and_apply(commit, context.unwrap()),
-            GateEffect::ApplyWrites(writes) => store.apply_all(writes),
-            GateEffect::ApplyPage(page) => drop(store.apply_page(page)),
+            GateEffect::ApplyWrites(writes) => {
+                for write in writes.iter().filter(|it| !it.is_patch()) {
+                    self.checked_stores.remove(&write.key);
+                }
+                store.apply_all(writes);
+            }
+            GateEffect::ApplyPage(page) => {
+                self.checked_stores.clear();
+                store.apply_page(page);
+            }
             GateEffect::Respond(reply, _) => reply.channel.0.is_answered.set(true),
             other => panic!("no write causes {other:?}"),
         }
@@ -220,9 +241,17 @@ impl World {
         let client = &commit.reply.channel.0;
         let write = commit.pushed.write;
         let now = commit.reply.now();
-        let plan = self.node.store.check_write(&client.write, context, now);
-        let plan =
-            plan.unwrap_or_else(|result| panic!("{client:?} was written despite {result:?}"));
+        let check = |store: &Store| {
+            let plan = store.check_write(&client.write, context, now);
+            plan.unwrap_or_else(|result| panic!("{client:?} was written despite {result:?}"))
+        };
+        let mut plan = check(&self.node.store);
+        if let Some(checked) = self.checked_stores.get_mut(&write.key) {
+            if write.is_patch() && client.write.if_unchanged.is_none() {
+                plan = check(checked);
+            }
+            checked.apply(write.clone());
+        }
         let expected = match &client.write.change {
             Change::Put(value) => Content::Value(value.clone()),
             Change::Delete => Content::Tombstone,

@@ -40,13 +40,13 @@ use causet::core::roles::KeyRoles;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{PageLimits, Store};
 use causet::core::wire::{
-    Digest, DigestScope, Heartbeat, Level, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
+    Digest, DigestScope, Heartbeat, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };
 use causet::core::write::patch::Patch;
 use causet::core::write::{Content, Version};
 
 use self::effects::Outcome;
-use crate::testing::{CONFIG, FixedClocks};
+use crate::testing::{CONFIG, FixedClocks, Format};
 
 /// A client with one write.
 #[derive(Debug)]
@@ -93,6 +93,8 @@ pub(crate) struct Node {
     pub(crate) has_lagging_store: bool,
     /// The gate's effects, each with the replica's open context when it was sent.
     pub(crate) to_store: VecDeque<(GateEffect<Channel>, Option<PatchContext>)>,
+    /// The format whose cells the node writes, in place of those that its gate has planned.
+    pub(crate) format: Format,
     /// The limits of a page for which the peer names no size.
     page_limits: PageLimits,
     /// True if the node persists its state before each scripted heartbeat.
@@ -120,6 +122,7 @@ impl Node {
             repairs: VecDeque::new(),
             has_lagging_store: false,
             to_store: VecDeque::new(),
+            format: Format::Current,
             page_limits: scripted::LARGE_PAGES,
             persists: false,
         }
@@ -193,29 +196,12 @@ impl Node {
 
     /// Like [`Self::write`], for a patch from a client without metadata.
     pub(crate) fn write_patch(&mut self, key: &Key, patch: &Patch) -> Option<WriteBatch> {
-        self.allow_level(Level::Mergeable);
         let write = ClientWrite::new(key.clone(), Change::Patch(patch.clone().into()));
         self.request(Client::new(write), &Metadata::default()).push
     }
 
     pub(crate) fn set_link(&mut self, peer: Member, status: Option<LinkStatus>) {
         self.pass(ReplicaEvent::LinkChanged(peer, status));
-    }
-
-    /// Gives the links to all members the oldest version that has `level`.
-    pub(crate) fn allow_level(&mut self, level: Level) {
-        for peer in self.replica.cluster().clone().members() {
-            let link = LinkStatus {
-                version: Some(level.oldest_version()),
-                ..self.replica.link(peer)
-            };
-            self.set_link(peer, Some(link));
-        }
-    }
-
-    pub(crate) fn raise_level(&mut self, level: Level) -> Result<(), Vec<Member>> {
-        let outcome = self.pass(ReplicaEvent::LevelRequested(level, ()));
-        outcome.level.unwrap().map(drop)
     }
 
     /// Receives a peer's push, and stores the writes whose causes have arrived.
@@ -306,7 +292,6 @@ impl Node {
         let checkpoint = self.checkpoint(wall_ms);
         self.pass(ReplicaEvent::Persisted(WrittenCheckpoint {
             report: checkpoint.report,
-            level: checkpoint.level,
             room: DiskRoom::UNLIMITED,
             is_compacting: false,
         }));

@@ -9,12 +9,11 @@ mod strings;
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::request::{ClientWrite, Expire, KeyOutcome};
-use causet::core::wire::Level;
 use causet::core::write::Value;
 use causet::core::write::patch::Patch;
 
 use self::story::{ALL, Story, key};
-use crate::testing::{fields, increment};
+use crate::testing::{Format, fields, increment};
 
 const MAJORITY: &[usize] = &[0, 1];
 /// Times to live, in seconds.
@@ -58,7 +57,7 @@ fn delete() -> ClientWrite {
     write
 }
 
-/// Returns a cluster at level 3 whose nodes all have these writes of node 0.
+/// Returns a cluster whose nodes all have these writes of node 0.
 fn with(writes: impl IntoIterator<Item = ClientWrite>) -> Story {
     let mut story = Story::new();
     for write in writes {
@@ -73,9 +72,9 @@ mod totals {
 
     #[test]
     fn a_reset_erases_only_a_short_window_of_later_increments() {
-        for level in [Level::Mergeable, Level::Incarnations] {
-            let mut story = Story::at(level);
-            story.write(2, add(1));
+        for first in [Format::V3, Format::Current] {
+            let mut story = Story::new();
+            story.write_in(first, 2, add(1));
             story.settle(ALL);
             story.wait(2);
             story.write(2, add(10));
@@ -86,7 +85,7 @@ mod totals {
             story.wait(2);
             story.write(2, add(10_000));
             story.write(2, add(100_000));
-            assert_eq!(story.outcome(), "111000", "{level:?}");
+            assert_eq!(story.outcome(), "111000", "{first:?}");
         }
     }
 
@@ -313,15 +312,14 @@ mod touches {
     }
 
     #[test]
-    fn cells_from_level_2_are_extended_with_their_key() {
+    fn cells_without_a_tag_are_extended_with_their_key() {
         for first in [put("1", SHORT), patch(increment(1), SHORT)] {
-            let mut story = Story::at(Level::Mergeable);
-            story.write(0, first);
+            let mut story = Story::new();
+            story.write_in(Format::V3, 0, first);
             story.settle(ALL);
-            story.write(1, add(10));
-            story.write(2, add(100));
+            story.write_in(Format::V3, 1, add(10));
+            story.write_in(Format::V3, 2, add(100));
             story.settle(ALL);
-            story.raise(Level::Incarnations);
             story.write(0, touch(LONG));
             story.write(1, add(1_000));
             story.wait(SHORT);

@@ -72,7 +72,7 @@ fn messages() -> Vec<Vec<u8>> {
         from: node.replica.identity(),
         number: 1,
         page_bytes: None,
-        query: RepairQuery::Writes {
+        query: RepairQuery::PagedCells {
             ranges: Vec::new(),
             full: false,
         },

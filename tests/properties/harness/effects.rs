@@ -1,6 +1,7 @@
 //! Passes events to a node's replica and gate, and performs their effects.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use causet::core::Millis;
 use causet::core::gate::{ClientOutcome, GateEffect, GateEvent, NodeState, ReplyChannel};
@@ -10,13 +11,11 @@ use causet::core::replica::{Observation, ReplicaEffect, ReplicaEvent};
 use causet::core::request::KeyOutcome;
 use causet::core::sharding::map::MapId;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{DeleteRetention, GarbageBounds, Paging, StoreLimits};
-use causet::core::wire::{
-    DigestScope, Level, RepairPage, RepairResponse, ServingStatus, WriteBatch,
-};
+use causet::core::store::{DeleteRetention, GarbageBounds, StoreLimits};
+use causet::core::wire::{DigestScope, RepairPage, RepairResponse, ServingStatus, WriteBatch};
 
 use crate::harness::{Channel, Node};
-use crate::testing::NoReplies;
+use crate::testing::{Format, NoReplies};
 
 /// The budget of tombstones is small, so that a few deletes exhaust it while a member is away.
 const STORE_LIMITS: StoreLimits = StoreLimits {
@@ -31,7 +30,6 @@ pub(crate) struct Outcome {
     pub(crate) answer: Option<KeyOutcome>,
     pub(crate) push: Option<WriteBatch>,
     pub(crate) response: Option<RepairResponse>,
-    pub(crate) level: Option<Result<Level, Vec<Member>>>,
     /// The number of peers' writes that the store has got.
     pub(crate) stored: usize,
     /// The number of pushed writes that have entered the causal buffer.
@@ -81,17 +79,13 @@ impl Node {
                 ranges,
                 merge_mark,
                 page_bytes,
-                paging: Paging::WholeKeys,
                 reply: (),
             } => {
                 let limits = self.page_limits.granting(page_bytes);
                 let page = self.store.read_page(ranges, limits);
                 outcome.response = Some(RepairResponse::Page(RepairPage { merge_mark, ..page }));
             }
-            ReplicaEffect::ReadPage { .. } | ReplicaEffect::ReadFragment(..) => {
-                panic!("no link of these tests has protocol 10")
-            }
-            ReplicaEffect::AnswerLevel(result, ()) => outcome.level = Some(result),
+            ReplicaEffect::ReadFragment(..) => panic!("the pages of these tests have whole keys"),
             ReplicaEffect::CollectGarbage(bounds) => {
                 self.collect_garbage(&bounds);
                 outcome.collect_upto = bounds.gc_horizon;
@@ -155,12 +149,8 @@ impl Node {
                     "a write for a client that has gone"
                 );
             }
-            if matches!(effect, GateEffect::PublishLevel) {
-                self.run_replica(ReplicaEvent::LevelRaised, outcome);
-            } else {
-                let context = self.replica.patch_context(self.clocks.now);
-                self.to_store.push_back((effect, context));
-            }
+            let context = self.replica.patch_context(self.clocks.now);
+            self.to_store.push_back((effect, context));
         }
         while !self.has_lagging_store
             && let Some((effect, _)) = self.to_store.pop_front()
@@ -178,7 +168,14 @@ impl Node {
                 self.run_gate(GateEvent::Checked(check, verdict), outcome);
             }
             GateEffect::Commit(commit) => {
-                let write = commit.pushed.write;
+                let mut write = commit.pushed.write;
+                if self.format != Format::Current {
+                    let request = &commit.reply.channel.0.write;
+                    let old =
+                        (self.format).write_for(store, request, write.id(), commit.reply.now());
+                    let old = old.expect("the format has a write for the request");
+                    Arc::make_mut(&mut write.version).content = old.version.content.clone();
+                }
                 let result = store.apply_local(write.clone(), commit.outcome, commit.reply.now());
                 outcome.answer = Some(result.outcome);
                 outcome.push = Some(WriteBatch {

@@ -1,12 +1,12 @@
 //! Shares at three replicas, through late pushes, repairs, restarts and forgetting.
 
 use causet::core::request::{Addition, ClientWrite, Edit, Expire, RedisType};
-use causet::core::wire::Level;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::story::{ALL, Story, key};
 use super::{MAJORITY, put};
+use crate::testing::Format;
 
 fn add(amount: i64) -> ClientWrite {
     ClientWrite::edit(
@@ -32,7 +32,7 @@ fn count_in(text: &str) -> i64 {
 /// Each increment is a bit of its own, so the sum shows which ones have counted.
 fn check_history(seed: u64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let mut story = Story::at(Level::Shares);
+    let mut story = Story::new();
     if rng.random() {
         story.write(0, put(r#"{"f":"0","g":"x"}"#, None));
         story.settle(ALL);
@@ -86,8 +86,25 @@ fn replicas_agree_and_no_count_is_lost_or_returns_after_its_reset() {
 }
 
 #[test]
+fn shares_add_to_a_field_that_older_increments_have_overwritten() {
+    for format in [Format::V4, Format::V5] {
+        let mut story = Story::new();
+        story.write_in(format, 0, add(1));
+        story.settle(ALL);
+        story.write_in(format, 1, add(2));
+        story.write_in(format, 2, add(4));
+        assert_eq!(count_in(&story.outcome()), 5, "the later sum wins");
+        story.write(1, add(8));
+        story.write(2, add(16));
+        assert_eq!(count_in(&story.outcome()), 29);
+        story.write(0, remove());
+        assert_eq!(story.outcome(), "");
+    }
+}
+
+#[test]
 fn the_end_of_a_share_waits_for_its_first_increment() {
-    let mut story = Story::at(Level::Shares);
+    let mut story = Story::new();
     story.write(0, add(1));
     story.deliver(0, 1);
     story.write(1, remove());
@@ -98,7 +115,7 @@ fn the_end_of_a_share_waits_for_its_first_increment() {
 
 #[test]
 fn counting_and_resetting_in_an_outage_reuses_the_cells() {
-    let mut story = Story::at(Level::Shares);
+    let mut story = Story::new();
     story.write(0, put(r#"{"g":"x"}"#, None));
     for _ in 0..50 {
         story.write(0, add(1));
@@ -109,7 +126,7 @@ fn counting_and_resetting_in_an_outage_reuses_the_cells() {
 
 #[test]
 fn a_restarted_node_continues_its_share_only_once_it_has_caught_up() {
-    let mut story = Story::at(Level::Shares);
+    let mut story = Story::new();
     story.write(0, add(1));
     story.settle(ALL);
     let disk = story.disk(0);
@@ -130,7 +147,7 @@ fn a_restarted_node_continues_its_share_only_once_it_has_caught_up() {
 
 #[test]
 fn a_forgotten_node_brings_no_removed_count_back_and_counts_on() {
-    let mut story = Story::at(Level::Shares);
+    let mut story = Story::new();
     story.write(2, add(1));
     story.settle(ALL);
     story.write(0, remove());
@@ -145,7 +162,7 @@ fn a_forgotten_node_brings_no_removed_count_back_and_counts_on() {
 
 #[test]
 fn a_tag_keeps_one_ttl_override_through_its_invalidations_and_a_refill_has_no_deadline() {
-    let mut story = Story::at(Level::Shares);
+    let mut story = Story::new();
     let fill = ClientWrite::edit(key(), Edit::AddMembers(vec!["page".into()]));
     for _ in 0..50 {
         story.write(0, fill.clone());

@@ -9,15 +9,15 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Generation;
 use causet::core::membership::cluster::{ClusterState, ForgetDecision};
 use causet::core::metadata::Metadata;
-use causet::core::replica::{ReplicaCheckpoint, ReplicaOptions};
+use causet::core::replica::ReplicaCheckpoint;
 use causet::core::request::{ClientWrite, KeyOutcome};
 use causet::core::store::Store;
-use causet::core::wire::{Level, WriteBatch};
+use causet::core::wire::WriteBatch;
 use causet::core::write::Write;
 
 use crate::harness::scripted::{self, forget_decision};
 use crate::harness::{Client, Node};
-use crate::testing::{CONFIG, member, text_at};
+use crate::testing::{CONFIG, Format, member, text_at, write_id};
 
 pub(super) const ALL: &[usize] = &[0, 1, 2];
 
@@ -42,36 +42,18 @@ fn number(at: usize) -> u16 {
 }
 
 impl Story {
-    /// Returns a cluster at this level, whose nodes know each other.
-    pub(super) fn at(level: Level) -> Self {
-        let options = ReplicaOptions {
-            may_found: false,
-            ..ReplicaOptions::default()
-        };
-        let nodes = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])]
-            .map(|(n, others)| Node::empty(n, &others).with_options(options));
+    /// Returns a cluster whose nodes know each other.
+    pub(super) fn new() -> Self {
+        let nodes =
+            [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])].map(|(n, others)| Node::empty(n, &others));
         let mut story = Self {
             nodes,
             now: 100_000,
             ideal: Store::default(),
             pushes: Default::default(),
         };
-        story.raise(level);
         story.settle(ALL);
         story
-    }
-
-    pub(super) fn new() -> Self {
-        Self::at(Level::Incarnations)
-    }
-
-    pub(super) fn raise(&mut self, level: Level) {
-        for node in &mut self.nodes {
-            node.allow_level(Level::HIGHEST);
-            node.at(self.now).raise_level(level).unwrap();
-            // The harness has no fragments, which the repairs of later protocols may ask for.
-            node.allow_level(Level::Incarnations);
-        }
     }
 
     /// Passes a request of a new client through the node's gate and store.
@@ -86,6 +68,19 @@ impl Story {
             self.pushes[*other].extend(outcome.push.clone());
         }
         outcome.answer.expect("the write is not refused")
+    }
+
+    /// Like [`Self::write`], with the cells of `format`. Does nothing if that format has no write
+    /// for the request.
+    pub(super) fn write_in(&mut self, format: Format, at: usize, write: ClientWrite) {
+        let id = write_id(number(at), self.now + 1);
+        let store = &self.nodes[at].store;
+        if format == Format::Current || format.write_for(store, &write, id, id.timestamp).is_some()
+        {
+            self.nodes[at].format = format;
+            self.write(at, write);
+            self.nodes[at].format = Format::Current;
+        }
     }
 
     /// Delivers the pushes of `from` to `to`.

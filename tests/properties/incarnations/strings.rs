@@ -1,4 +1,4 @@
-//! The rules of level 4 for strings, fields and initial values (protocol §22).
+//! The rules for strings, fields and initial values (protocol §22).
 
 use causet::core::store::{DeleteRetention, GarbageBounds, StoreLimits};
 use rand::rngs::ChaCha8Rng;
@@ -9,10 +9,6 @@ use crate::testing::text_at;
 
 const EAST: usize = 0;
 const WEST: usize = 2;
-
-fn story() -> Story {
-    Story::at(Level::Strings)
-}
 
 fn save(text: &str, expire: Option<Expire>) -> ClientWrite {
     ClientWrite::save(key(), Value::of_string(text.as_bytes(), true), expire)
@@ -44,7 +40,7 @@ fn boxed(text: &str) -> String {
 
 /// Returns a cluster in which all nodes have this write.
 fn after(write: ClientWrite) -> Story {
-    let mut story = story();
+    let mut story = Story::new();
     story.write(EAST, write);
     story.settle(ALL);
     story
@@ -69,7 +65,7 @@ fn the_latest_save_of_lasting_data_wins_over_a_delete() {
 #[test]
 fn a_visit_to_the_other_site_ends_no_login_that_goes_on() {
     for (later, text) in [(set("cart", LONG), "cart"), (expire(LONG), "user")] {
-        let mut story = story();
+        let mut story = Story::new();
         story.write(EAST, set("user", LONG));
         story.write(WEST, set("guest", LONG));
         story.write(EAST, later);
@@ -151,7 +147,7 @@ fn a_merge_keeps_the_rewrite_of_a_forgotten_node() {
 
 #[test]
 fn a_pushed_save_waits_for_the_start_of_its_incarnation_even_below_the_watermark() {
-    let mut story = story();
+    let mut story = Story::new();
     story.write(WEST, set("user", LONG));
     story.forget_last();
     story.settle(MAJORITY);
@@ -181,7 +177,7 @@ fn a_save_of_equal_bytes_undoes_no_change() {
 #[test]
 fn the_incarnation_that_has_lost_does_not_return_when_the_winner_expires_or_is_collected() {
     for first in [set("user", LONG), put("1", LONG)] {
-        let mut story = story();
+        let mut story = Story::new();
         story.write(EAST, first);
         story.write(WEST, set("guest", SHORT));
         assert_eq!(story.outcome(), boxed("guest"));
@@ -194,7 +190,7 @@ fn the_incarnation_that_has_lost_does_not_return_when_the_winner_expires_or_is_c
 
 #[test]
 fn a_put_competes_by_its_touches() {
-    let mut story = story();
+    let mut story = Story::new();
     story.write(EAST, put("1", LONG));
     story.write(WEST, set("guest", LONG));
     story.write(EAST, expire(LONG));
@@ -208,7 +204,7 @@ fn an_incarnation_that_has_lost_goes_with_a_change_or_its_deadline_but_not_with_
         (expire(LONG), SHORT, 2),
         (expire(LONG), 0, 3),
     ] {
-        let mut story = story();
+        let mut story = Story::new();
         story.write(WEST, set("guest", SHORT));
         story.write(EAST, set("user", LONG));
         story.settle(ALL);
@@ -264,7 +260,7 @@ fn a_field_that_a_delete_hides_does_not_displace_that_of_the_next_incarnation() 
 
 #[test]
 fn the_latest_copy_of_a_field_counts_and_a_removal_ends_all() {
-    let mut story = story();
+    let mut story = Story::new();
     story.write(EAST, hset(&[("f", "1"), ("g", "1")], false));
     story.write(WEST, hset(&[("f", "2")], false));
     assert_eq!(story.outcome(), r#"{"f":2,"g":1}"#);
@@ -274,13 +270,58 @@ fn the_latest_copy_of_a_field_counts_and_a_removal_ends_all() {
 
 #[test]
 fn each_incarnation_of_a_counter_keeps_its_initial_value() {
-    let mut story = story();
+    let mut story = Story::new();
     story.write(EAST, patch(Patch::initial(100), LONG));
     story.write(EAST, patch(increment(1), None));
     story.write(WEST, patch(Patch::initial(700), SHORT));
     assert_eq!(story.outcome(), "701");
     story.wait(SHORT);
     assert_eq!(story.outcome(), "101");
+}
+
+#[test]
+fn the_shared_initial_value_of_an_old_counter_is_that_of_its_incarnation() {
+    for format in [Format::V3, Format::V4] {
+        let mut story = Story::new();
+        story.write_in(format, EAST, patch(Patch::initial(100), LONG));
+        story.write(EAST, patch(Patch::initial(5), None));
+        story.write(EAST, patch(increment(1), None));
+        assert_eq!(story.text(EAST), "101");
+        story.write(WEST, patch(Patch::initial(700), SHORT));
+        assert_eq!(story.outcome(), "701");
+        story.wait(SHORT);
+        assert_eq!(story.outcome(), "101");
+    }
+}
+
+#[test]
+fn a_field_of_an_incarnation_replaces_the_shared_one_and_a_removal_ends_both() {
+    for format in [Format::V3, Format::V4] {
+        let mut story = Story::new();
+        story.write_in(format, EAST, hset(&[("f", "1"), ("g", "1")], false));
+        story.write(WEST, hset(&[("f", "2")], false));
+        assert_eq!(story.outcome(), r#"{"f":2,"g":1}"#);
+        story.write(EAST, hset(&[("f", "")], false));
+        assert_eq!(story.outcome(), r#"{"g":1}"#);
+    }
+}
+
+#[test]
+fn of_a_save_into_a_box_and_a_rewrite_the_later_wins_and_neither_undoes_a_logout() {
+    for [first, last] in [[Format::V4, Format::Current], [Format::Current, Format::V4]] {
+        let mut story = Story::new();
+        story.write_in(Format::V4, EAST, set("guest", SHORT));
+        story.write_in(Format::V4, EAST, set("user", SHORT));
+        story.settle(ALL);
+        story.write_in(first, EAST, set("cart", LONG));
+        story.write_in(last, WEST, set("paid", LONG));
+        story.wait(SHORT);
+        let outcome = story.outcome();
+        assert!(outcome.ends_with(r#":"paid"}"#), "{outcome}");
+        story.write(EAST, del());
+        story.write(WEST, set("late", LONG));
+        assert_eq!(story.outcome(), "");
+    }
 }
 
 fn random_write(rng: &mut ChaCha8Rng) -> ClientWrite {
@@ -300,32 +341,43 @@ fn random_write(rng: &mut ChaCha8Rng) -> ClientWrite {
 
 #[test]
 fn no_order_of_pushes_repairs_restarts_and_collections_changes_the_value() {
-    for seed in 0..150 {
-        let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let mut story = story();
-        for _ in 0..25 {
-            let at = rng.random_range(0..3);
-            let other = (at + rng.random_range(1..3)) % 3;
-            match rng.random_range(0..14) {
-                0 | 1 => story.deliver(other, at),
-                2 | 3 => story.repair(at, other),
-                4 => story.wait(SHORT),
-                5 => story.settle(ALL),
-                6 => {
-                    let disk = story.disk(at);
-                    story.restart(at, &disk);
-                }
-                _ => _ = story.write(at, random_write(&mut rng)),
+    (0..150).for_each(|seed| check_history(seed, Format::Current));
+}
+
+#[test]
+fn no_order_changes_the_value_of_a_key_that_began_with_old_cells() {
+    for first in Format::OLD {
+        (0..50).for_each(|seed| check_history(seed, first));
+    }
+}
+
+/// The writes of the first ten steps are in the format `first`.
+fn check_history(seed: u64, first: Format) {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let mut story = Story::new();
+    for step in 0..25 {
+        let at = rng.random_range(0..3);
+        let other = (at + rng.random_range(1..3)) % 3;
+        let format = if step < 10 { first } else { Format::Current };
+        match rng.random_range(0..14) {
+            0 | 1 => story.deliver(other, at),
+            2 | 3 => story.repair(at, other),
+            4 => story.wait(SHORT),
+            5 => story.settle(ALL),
+            6 => {
+                let disk = story.disk(at);
+                story.restart(at, &disk);
             }
+            _ => story.write_in(format, at, random_write(&mut rng)),
         }
-        for _ in 0..3 {
-            let outcome = story.outcome();
-            assert_eq!(
-                outcome,
-                text_at(&story.ideal, &key(), story.now),
-                "seed {seed}"
-            );
-            story.wait(SHORT);
-        }
+    }
+    for _ in 0..3 {
+        let outcome = story.outcome();
+        assert_eq!(
+            outcome,
+            text_at(&story.ideal, &key(), story.now),
+            "seed {seed} from {first:?}"
+        );
+        story.wait(SHORT);
     }
 }

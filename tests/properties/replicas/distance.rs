@@ -18,7 +18,7 @@ fn requests(node: &mut Node) -> Vec<(Member, RepairRequest)> {
 }
 
 fn slots(request: &RepairRequest) -> SlotSet {
-    let RepairQuery::Writes { ranges, .. } = &request.query else {
+    let RepairQuery::PagedCells { ranges, .. } = &request.query else {
         panic!("expected a query for writes, got {request:?}");
     };
     (ranges.iter()).fold(SlotSet::empty(), |slots, it| slots.union(&it.slots))

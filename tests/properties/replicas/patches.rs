@@ -1,4 +1,4 @@
-//! Tests of cells in pushes and repairs, and of the level. All patches are of the key `x`.
+//! Tests of cells in pushes and repairs. All patches are of the key `x`.
 
 use std::sync::Arc;
 
@@ -6,17 +6,14 @@ use causet::core::Millis;
 use causet::core::id::ShardId;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{ShardRange, WriteId};
-use causet::core::membership::liveness::LinkStatus;
 use causet::core::sharding::placement::slot_of;
 use causet::core::store::Store;
-use causet::core::wire::{Level, RepairResponse};
+use causet::core::wire::RepairResponse;
 use causet::core::write::patch::Patch;
 
 use crate::harness::Node;
 use crate::harness::scripted::{LARGE_PAGES, key};
-use crate::testing::{
-    batch, heartbeat, increment, member, members, patch_write, text_at, wall, write_after, write_id,
-};
+use crate::testing::{batch, increment, members, patch_write, text_at, write_after, write_id};
 
 impl Node {
     fn patch(&mut self, patch: &Patch, now: Millis) -> WriteId {
@@ -39,16 +36,10 @@ fn pair() -> (Node, Node) {
 }
 
 #[test]
-fn a_repair_brings_only_the_missing_cells_and_the_level() {
+fn a_repair_brings_only_the_missing_cells() {
     let (mut one, mut two) = pair();
     one.patch(&members(&["a", "b"]), 15);
-    // A heartbeat lacks the level until the sender's disk has it.
-    let mut report = one.heartbeat(wall(20));
-    report.level = Level::Plain;
-    two.hear(Arc::new(report), 20);
-    assert_eq!(two.replica.level(), Level::Plain);
-    two.request_repair(&mut one, LARGE_PAGES, 20);
-    assert_eq!(two.replica.level(), Level::Mergeable);
+    two.repair_from(&mut one, 20);
     one.patch(&members(&["c"]), 25);
     two.notice_missing_writes(&mut one, 30);
     let (_, request) = two.next_repair().unwrap();
@@ -133,29 +124,4 @@ fn a_pushed_patch_waits_for_its_causes_from_before_a_reshard_and_for_its_base() 
         let delivery = Node::newcomer(&[2, 3]).deliver(batch(0, vec![write]));
         assert_eq!((delivery.stored, delivery.waiting), (0, 1));
     }
-}
-
-#[test]
-fn the_level_rises_only_while_every_member_has_a_link_in_a_new_version() {
-    let mut node = Node::empty(1, &[2, 3, 4]);
-    node.forget(4, false);
-    let mut raise_with = |versions: [Option<u8>; 3]| {
-        for (n, version) in (2..).zip(versions) {
-            let status = LinkStatus {
-                version,
-                ..LinkStatus::default()
-            };
-            node.set_link(member(n), Some(status));
-        }
-        node.raise_level(Level::Mergeable)
-    };
-    assert_eq!(
-        raise_with([Some(8), Some(7), None]),
-        Err(vec![member(3), member(4)])
-    );
-    assert_eq!(raise_with([Some(8); 3]), Ok(()));
-    assert_eq!(raise_with([None; 3]), Ok(()));
-    let mut peer = Node::empty(2, &[1, 3, 4]);
-    peer.hear(heartbeat(&node.replica, 30), 30);
-    assert_eq!(peer.replica.level(), Level::Mergeable);
 }

@@ -1,7 +1,7 @@
 //! Tests of the tombstones that stay for a member that is away, and of its late writes.
 
 use super::*;
-use crate::core::testing::{increment, text_at, write_for, write_with_strings};
+use crate::core::testing::{increment, text_at, write_for};
 use crate::core::write::element::{ElementKind, imported_label};
 use crate::core::write::patch::Patch;
 
@@ -83,7 +83,7 @@ fn the_tombstones_of_elements_displace_no_delete() {
         let patch = Patch::Elements(ElementKind::List, elements.collect());
         let request = ClientWrite::patch(Key::new("redis/2/jobs").unwrap(), patch);
         let id = write_id(1, ms);
-        store.apply(write_with_strings(&store, &request, id, id.timestamp).unwrap());
+        store.apply(write_for(&store, &request, id, id.timestamp).unwrap());
     }
     assert_eq!(store.summary().cells, 9);
     collect(&mut store, 900, ROOMY);

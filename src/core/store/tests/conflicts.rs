@@ -2,13 +2,13 @@
 
 use super::*;
 use crate::core::request::Expire;
-use crate::core::testing::write_with_strings;
+use crate::core::testing::write_for;
 
 fn entry() -> Key {
     Key::new("redis/1/settings").unwrap()
 }
 
-/// Returns two replicas at level 4, with a round trip of 80 ms.
+/// Returns two replicas with a round trip of 80 ms.
 fn sites() -> [Store; 2] {
     [(); 2].map(|()| {
         let mut store = Store::default();
@@ -28,7 +28,7 @@ fn set(store: &mut Store, text: &str, id: WriteId) -> Write {
         Value::of_string(text.as_bytes(), true),
         Some(Expire::After(60_000)),
     );
-    let write = write_with_strings(store, &request, id, id.timestamp).unwrap();
+    let write = write_for(store, &request, id, id.timestamp).unwrap();
     store.apply(write.clone());
     write
 }

@@ -341,7 +341,7 @@ fn another_owner_spares_a_lock_as_long_as_it_is_shared() {
     }
     assert!(other.get("redis/1/held") && !other.get("redis/1/grown"));
     granting.write("redis/1/held", Content::Expired);
-    assert_eq!(granting.eviction.tick(&granting.store), []);
+    assert_eq!(granting.eviction.tick(&granting.store).len(), 0);
 }
 
 #[test]

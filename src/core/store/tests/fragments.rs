@@ -43,7 +43,7 @@ impl Transfer {
     ) -> Option<Self> {
         let limits = PageLimits { bytes };
         let mut served = ServedPages::numbered_after(0);
-        let (mut page, rest) = served.read_page(sender, query, limits, limits, Paging::AllCells);
+        let (mut page, rest) = served.read_page(sender, query, limits, limits);
         let PageRest { id, keys } = rest?;
         requester.stage(StagingStep::Begin {
             number: 1,
@@ -291,13 +291,7 @@ fn a_key_that_fits_into_an_enlarged_page_does_not_open_it() {
         let [limits, default] = [bytes, 100].map(|bytes| PageLimits { bytes });
         let mut served = ServedPages::numbered_after(0);
         served
-            .read_page(
-                &store,
-                query(&clock, &clock, true),
-                limits,
-                default,
-                Paging::Parts,
-            )
+            .read_page(&store, query(&clock, &clock, true), limits, default)
             .1
             .is_some()
     };

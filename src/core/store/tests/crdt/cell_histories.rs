@@ -5,10 +5,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::core::accounting::schedule::Cleanup;
-use crate::core::request::{ClientWrite, Expire, WriteOptions};
-use crate::core::testing::{
-    fields, increment, members, patch_write, text_at, write_for, write_with_strings,
-};
+use crate::core::request::{Change, ClientWrite, Expire, WriteOptions};
+use crate::core::testing::{Format, fields, increment, members, patch_write, text_at};
 use crate::core::write::patch::Patch;
 use crate::core::write::plan::PatchPlan;
 
@@ -31,8 +29,9 @@ fn random_patch(rng: &mut ChaCha8Rng) -> Patch {
     }
 }
 
-/// Makes one random change at `ms`. A version may be late, and erase only some of the cells.
-fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_incarnations: bool) {
+/// Makes one random change at `ms`. A version may be late, and erase only some of the cells. In
+/// any `format`, some patches are those of format 3, as a member brings them after a long absence.
+fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, format: Format) {
     let number = rng.random_range(0..KEYS);
     let n = rng.random_range(1..3);
     let ttl_ms = rng.random_bool(0.4).then(|| rng.random_range(1..15));
@@ -41,7 +40,7 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_incarnations: bool
     let author = 10 + u16::try_from(number).unwrap();
     let json = ["5", r#"["a","c"]"#, r#"{"a":0,"b":0}"#][rng.random_range(0..3)];
     let value = Value::new(json).unwrap();
-    match rng.random_range(0..if has_incarnations { 16 } else { 12 }) {
+    match rng.random_range(0..if format > Format::V3 { 16 } else { 12 }) {
         0 => drop(store.apply(delete(number, author, earlier))),
         1 => {
             let deadline = ttl_ms.map(|ttl_ms| Timestamp::from_ms(ms + ttl_ms));
@@ -63,7 +62,7 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_incarnations: bool
         4 if ms.is_multiple_of(5) => {
             drop(store.release(&[slot_of(&key(number))].into_iter().collect()));
         }
-        kind @ 10.. if has_incarnations => {
+        kind @ 10.. if format > Format::V3 => {
             let expire = ttl_ms.map_or(Expire::Never, Expire::After);
             let mut request = ClientWrite::patch(key(number), random_patch(rng));
             request.options.if_exists = rng.random();
@@ -73,7 +72,7 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_incarnations: bool
                 _ => request.ttl_ms = ttl_ms,
             }
             // A check at an earlier time stands for a replica with a slow clock.
-            let write = write_for(
+            let write = format.write_for(
                 store,
                 &request,
                 write_id(n, ms),
@@ -82,17 +81,22 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_incarnations: bool
             store.apply_all(write.into_iter().collect());
         }
         kind => {
-            let patch = random_patch(rng);
+            let request = ClientWrite {
+                ttl_ms,
+                ..ClientWrite::patch(key(number), random_patch(rng))
+            };
             let empty = Store::default();
             let origin = if kind == 5 { &empty } else { &*store };
-            let write = patch_write(origin, &key(number), &patch, write_id(n, ms), ttl_ms);
+            let id = write_id(n, ms);
+            let write = Format::V3.write_for(origin, &request, id, id.timestamp);
             store.apply_all(write.into_iter().collect());
         }
     }
 }
 
-/// Like [`step`], but most changes are those of level 4. Some come from a site that lacks the key.
-fn step_with_strings(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
+/// Like [`step`], but most changes are those of Redis strings. Some come from a site that lacks the
+/// key.
+fn step_with_strings(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, format: Format) {
     let key = key(rng.random_range(0..KEYS));
     let ttl = Expire::After(rng.random_range(1..15));
     let value = Value::of_string(&b"a".repeat(20 * rng.random_range(0..3)), true);
@@ -107,11 +111,11 @@ fn step_with_strings(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
             store.collect_tombstones(Timestamp::from_ms(ms - 3));
             return;
         }
-        _ => return step(store, rng, ms, true),
+        _ => return step(store, rng, ms, format),
     };
     let empty = rng.random_bool(0.2).then(Store::default);
     let id = write_id(rng.random_range(1..3), ms);
-    let write = write_with_strings(empty.as_ref().unwrap_or(store), &request, id, id.timestamp);
+    let write = format.write_for(empty.as_ref().unwrap_or(store), &request, id, id.timestamp);
     store.apply_all(write.into_iter().collect());
 }
 
@@ -178,7 +182,7 @@ fn assert_consistent(store: &Store, ms: u64) {
 
 #[test]
 fn the_sums_the_index_and_the_log_follow_some_histories_of_versions_and_patches() {
-    check_histories((0..200).step_by(20));
+    check_histories((0..260).step_by(20));
 }
 
 fn check_histories(seeds: impl Iterator<Item = u64>) {
@@ -189,10 +193,12 @@ fn check_histories(seeds: impl Iterator<Item = u64>) {
         build_index(&mut store);
         store.start_change_log(slot_of(&key(seed % KEYS)));
         for ms in 10..200 {
-            if seed < 120 {
-                step(&mut store, &mut rng, ms, seed >= 40);
-            } else {
-                step_with_strings(&mut store, &mut rng, ms);
+            let is_early = ms < 100;
+            match seed {
+                0..40 if is_early => step(&mut store, &mut rng, ms, Format::V3),
+                0..120 => step(&mut store, &mut rng, ms, Format::Current),
+                200.. if is_early => step_with_strings(&mut store, &mut rng, ms, Format::V4),
+                _ => step_with_strings(&mut store, &mut rng, ms, Format::Current),
             }
             if ms % 10 == 0 {
                 assert_consistent(&store, ms);
@@ -219,6 +225,48 @@ fn check_histories(seeds: impl Iterator<Item = u64>) {
     }
 }
 
+/// Without concurrent writes, no client can tell which format has written a cell.
+#[test]
+fn a_key_with_old_cells_reads_and_goes_on_like_one_with_new_cells() {
+    let key = Key::new("redis/0/k").unwrap();
+    for (seed, old) in (0..150).zip(Format::OLD.into_iter().cycle()) {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let [mut upgraded, mut new] = [Store::default(), Store::default()];
+        let upgrade_ms = rng.random_range(12..40);
+        for ms in 10..60 {
+            let ttl_ms = rng.random_range(1..30);
+            let mut request = match rng.random_range(0..16) {
+                0 => ClientWrite::delete(key.clone()),
+                1 => ClientWrite::put(key.clone(), Value::new(r#"{"a":0,"b":0}"#).unwrap()),
+                2 | 3 => ClientWrite::touch(key.clone(), Expire::After(ttl_ms)),
+                4 => ClientWrite::patch(key.clone(), Patch::initial(7)),
+                _ => ClientWrite::patch(key.clone(), random_patch(&mut rng)),
+            };
+            if matches!(request.change, Change::Put(_) | Change::Patch(_)) && rng.random() {
+                request.ttl_ms = Some(ttl_ms);
+            }
+            let id = write_id(rng.random_range(1..3), ms);
+            let format = if ms < upgrade_ms {
+                old
+            } else {
+                Format::Current
+            };
+            if format == Format::V3 && request.change == Change::Touch {
+                continue;
+            }
+            for (store, format) in [(&mut upgraded, format), (&mut new, Format::Current)] {
+                let write = format.write_for(store, &request, id, id.timestamp);
+                store.apply_all(write.into_iter().collect());
+                store.expire(id.timestamp);
+            }
+            for later in [ms, ms + 10, ms + 30] {
+                let [upgraded, new] = [&upgraded, &new].map(|it| text_at(it, &key, later));
+                assert_eq!(upgraded, new, "seed {seed} at {ms}, read at {later}");
+            }
+        }
+    }
+}
+
 /// One store packs its keys after every change, and the other never does.
 #[test]
 fn packed_and_unpacked_keys_behave_alike() {
@@ -242,14 +290,16 @@ fn packed_and_unpacked_keys_behave_alike() {
         format!("{:?} {:?}", store.summary(), facts.collect::<Vec<_>>())
     };
     let mut packed_keys = 0;
-    for seed in 0..90 {
+    for seed in 0..100 {
         let mut runs = [(); 2].map(|()| (Store::default(), ChaCha8Rng::seed_from_u64(seed)));
         for ms in 10..130 {
             for (store, rng) in &mut runs {
-                if seed < 60 {
-                    step(store, rng, ms, seed >= 15);
-                } else {
-                    step_with_strings(store, rng, ms);
+                let is_early = ms < 70;
+                match seed {
+                    0..15 if is_early => step(store, rng, ms, Format::V3),
+                    0..60 => step(store, rng, ms, Format::Current),
+                    90.. if is_early => step_with_strings(store, rng, ms, Format::V4),
+                    _ => step_with_strings(store, rng, ms, Format::Current),
                 }
                 let slot = slot_of(&key(ms % KEYS));
                 store
@@ -301,7 +351,7 @@ fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_giv
         let mut plan = PatchPlan::default();
         for ms in 10..200 {
             if rng.random_bool(0.4) {
-                step(&mut store, &mut rng, ms, false);
+                step(&mut store, &mut rng, ms, Format::V3);
                 plan = PatchPlan::default();
                 continue;
             }
@@ -341,6 +391,6 @@ mod long {
     #[test]
     #[ignore = "second tier"]
     fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
-        check_histories(0..200);
+        check_histories(0..260);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::core::request::ClientWrite;
-use crate::core::testing::{fields, increment, members, patch_write, text_at, write_for};
+use crate::core::testing::{Format, fields, increment, members, patch_write, text_at};
 use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError};
 
 fn key() -> Key {
@@ -117,6 +117,25 @@ fn increments_with_one_id_count_once_at_any_replicas() {
     store.patch(&with_id(5, "order-7"), 1, 4);
     store.patch(&with_id(10, "order-8"), 1, 5);
     assert_eq!(store.text(), "16");
+}
+
+#[test]
+fn a_total_without_a_tag_counts_and_expires_beside_the_next_one_of_its_writer() {
+    let mut store = Store::default();
+    let request = ClientWrite {
+        ttl_ms: Some(20),
+        ..ClientWrite::patch(key(), increment(1))
+    };
+    for ms in [10, 11] {
+        let write = Format::V3.write_for(&store, &request, write_id(1, ms), at(ms));
+        store.apply(write.unwrap());
+    }
+    assert_eq!((store.text(), store.summary().cells), ("2".to_owned(), 1));
+    for ms in [12, 13] {
+        store.patch(&increment(10), 1, ms);
+    }
+    assert_eq!(store.summary().cells, 2);
+    assert_eq!([29, 30].map(|ms| text_at(&store, &key(), ms)), ["22", ""]);
 }
 
 #[test]
@@ -286,12 +305,8 @@ fn only_the_visible_parts_fill_a_key() {
     store.patch(&names(40_000..60_000, false), 1, 4);
     store.patch(&members(&["a"]), 1, 5);
     assert_eq!(store.text(), r#"["a"]"#);
-
-    // A node of protocol 8 could not fetch a larger key, and may be a member below level 3.
-    let more = ClientWrite::patch(key(), names(60_000..80_000, true));
-    let refused = store.try_patch(&names(60_000..80_000, true), 1, 6, None);
-    assert_eq!(refused.err(), Some(PatchError::KeyFull));
-    assert!(write_for(&store, &more, write_id(1, 6), at(6)).is_some());
+    // The tombstones take more than the limit by now.
+    store.patch(&names(60_000..80_000, true), 1, 6);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::*;
 use crate::core::request::{
     Addition, Answer, Edit, Expire, MemberRange, PARTS_PER_STEP, RedisType, ScoreOptions,
 };
-use crate::core::testing::{fields, text_at, write_for, write_with_strings};
+use crate::core::testing::{Format, fields, text_at, write_for};
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::core::write::score::Score;
 
@@ -69,7 +69,7 @@ fn original(kind: RedisType) -> Value {
 
 fn make(store: &mut Store, request: &ClientWrite, ms: u64) {
     let id = write_id(1, ms);
-    store.apply(write_with_strings(store, request, id, id.timestamp).unwrap());
+    store.apply(write_for(store, request, id, id.timestamp).unwrap());
 }
 
 fn ask(store: &Store, query: KeyQuery, ms: u64) -> Option<Answer> {
@@ -152,11 +152,12 @@ fn assert_agrees(store: &Store, kind: RedisType, ms: u64) {
     }
 }
 
-/// Returns a write of `site` at `ms`. Some are those of level 3, or for another type.
+/// Returns a write of `site` at `ms`. Some are those of format 4, or for another type.
 fn random_write(
     site: &Store,
     kind: RedisType,
-    has_shares: bool,
+    has_increments: bool,
+    format: Format,
     rng: &mut ChaCha8Rng,
     id: WriteId,
 ) -> Option<Write> {
@@ -173,7 +174,7 @@ fn random_write(
         }
         2 if kind == RedisType::Hash => {
             let request = ClientWrite::patch(key(), fields(&[("1", r#""3""#), ("2", "")]));
-            return write_for(site, &request, id, id.timestamp);
+            return Format::V4.write_for(site, &request, id, id.timestamp);
         }
         3 => addition(KINDS[rng.random_range(0..3)], numbers, 1),
         4..8 => ClientWrite::touch(key(), Expire::After(ttl_ms)),
@@ -181,7 +182,7 @@ fn random_write(
             key(),
             Edit::Remove(kind, numbers.map(|it| label(kind, it)).collect()),
         ),
-        11..18 if kind != RedisType::Set && has_shares => {
+        11..18 if kind != RedisType::Set && has_increments => {
             let addition = Addition {
                 kind,
                 label: Some(label(kind, rng.random_range(0..6))),
@@ -192,12 +193,12 @@ fn random_write(
         }
         _ => addition(kind, numbers, rng.random_range(0..4)),
     };
-    write_with_strings(site, &request, id, id.timestamp)
+    format.write_for(site, &request, id, id.timestamp)
 }
 
 /// Two sites exchange their writes now and then. With a `bulk`, their key is often large. The
-/// seeds from 1,000 on have shares.
-fn check_history(seed: u64, bulk: u32) {
+/// seeds from 1,000 on have increments. The writes of the first 60 steps are in the format `first`.
+fn check_history(seed: u64, bulk: u32, first: Format) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let kind = KINDS[usize::try_from(seed % 3).unwrap()];
     let mut sites = [Store::default(), Store::default()];
@@ -206,10 +207,11 @@ fn check_history(seed: u64, bulk: u32) {
         let index = rng.random_range(0..2);
         let site = &mut sites[usize::from(index)];
         let id = write_id(index + 1, ms);
+        let format = if ms < 70 { first } else { Format::Current };
         let write = if ms % 30 == 10 {
-            write_with_strings(site, &addition(kind, 0..bulk, 2), id, id.timestamp)
+            format.write_for(site, &addition(kind, 0..bulk, 2), id, id.timestamp)
         } else {
-            random_write(site, kind, seed >= 1_000, &mut rng, id)
+            random_write(site, kind, seed >= 1_000, format, &mut rng, id)
         };
         site.apply_all(write.iter().cloned().collect());
         unsent.extend(write);
@@ -248,14 +250,22 @@ fn check_history(seed: u64, bulk: u32) {
 fn answers_agree_with_the_merged_value_in_any_history() {
     (0..15)
         .chain(1_000..1_025)
-        .for_each(|seed| check_history(seed, 0));
+        .for_each(|seed| check_history(seed, 0, Format::Current));
+}
+
+#[test]
+fn answers_agree_with_the_merged_value_in_histories_that_begin_with_old_cells() {
+    for first in [Format::V4, Format::V5] {
+        (1_000..1_012).for_each(|seed| check_history(seed, 0, first));
+        check_history(1_002, 1_100, first);
+    }
 }
 
 #[test]
 fn large_keys_converge_although_they_are_collected_in_steps() {
     (100..109)
         .chain(1_000..1_003)
-        .for_each(|seed| check_history(seed, 1_100));
+        .for_each(|seed| check_history(seed, 1_100, Format::Current));
 }
 
 const LARGE: u32 = 12_000;
@@ -410,6 +420,6 @@ mod long {
     fn answers_agree_with_the_merged_value_in_further_histories() {
         (15..90)
             .chain(1_025..1_150)
-            .for_each(|seed| check_history(seed, 0));
+            .for_each(|seed| check_history(seed, 0, Format::Current));
     }
 }

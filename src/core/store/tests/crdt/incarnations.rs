@@ -173,10 +173,7 @@ fn a_change_is_visible_from_the_earlier_of_the_two_deadlines_of_a_touch() {
 fn a_key_that_is_created_again_is_dated_after_the_deadline_of_its_removed_version() {
     let mut store = session("1");
     store.expire(at(100));
-    let context = PatchContext {
-        has_incarnations: true,
-        ..PatchContext::of(write_id(2, 0).writer)
-    };
+    let context = PatchContext::of(write_id(2, 0).writer);
     let request = ClientWrite::patch(key(), increment(1));
     let plan = store.check_write(&request, context, at(90)).unwrap();
     assert_eq!(plan.patch.after, at(100));

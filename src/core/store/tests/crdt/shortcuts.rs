@@ -12,7 +12,7 @@ use super::*;
 use crate::core::clock::Clock;
 use crate::core::request::{Addition, Edit, Expire, RedisType, ScoreOptions};
 use crate::core::store::layout::activity::busy_keys::{ENTRIES_MIN, TICKS_MAX};
-use crate::core::testing::{increment, text_at, write_with_strings};
+use crate::core::testing::{increment, text_at, write_for};
 use crate::core::write::Dependencies;
 use crate::core::write::score::Score;
 
@@ -52,18 +52,13 @@ impl TwoSites {
         let site = &mut self.sites[at];
         let mut id = write_id([1, 2][at], ms);
         let now = id.timestamp;
-        let context = PatchContext {
-            has_incarnations: true,
-            has_strings: true,
-            has_shares: true,
-            ..PatchContext::of(id.writer)
-        };
+        let context = PatchContext::of(id.writer);
         let mut writes = Vec::new();
         let mut make = |request| {
             (self.prepare)(&mut site.store);
             let plan = site.store.check_write(request, context, now)?;
             id.timestamp = id.timestamp.next();
-            let mut write = write_with_strings(&site.store, request, id, now).unwrap();
+            let mut write = write_for(&site.store, request, id, now).unwrap();
             Arc::make_mut(&mut write.version).deps = Arc::new(Dependencies {
                 base: Timestamp::ZERO,
                 clock: site.clock.clone(),
@@ -308,7 +303,7 @@ fn busy_keys_are_packed_once_they_are_old_or_the_store_needs_their_room() {
         for number in 0..KEYS {
             let id = write_id(1, round * KEYS + number);
             let request = ClientWrite::patch(counter(number), increment(1));
-            store.apply(write_with_strings(store, &request, id, id.timestamp).unwrap());
+            store.apply(write_for(store, &request, id, id.timestamp).unwrap());
         }
     };
     let mut store = Store::default();
