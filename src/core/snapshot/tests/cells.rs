@@ -1,7 +1,8 @@
 //! Snapshot reads of keys with cells.
 
 use super::*;
-use crate::core::testing::{increment, patch_write};
+use crate::core::request::ClientWrite;
+use crate::core::testing::{Format, increment, patch_write};
 use crate::core::write::patch::Patch;
 
 impl Owner {
@@ -56,7 +57,11 @@ fn a_part_that_expires_between_the_owners_times_is_left_out() {
     let mut owners = owners();
     let first = &mut owners[0];
     let key = key(0, "a");
-    let expiring = patch_write(&first.store, &key, &increment(5), first.id(2), Some(8)).unwrap();
+    // Only a cell without a tag expires apart from a concurrent PUT.
+    let mut request = ClientWrite::patch(key, increment(5));
+    request.ttl_ms = Some(8);
+    let expiring = Format::V3.write_for(&first.store, &request, first.id(2), at(2));
+    let expiring = expiring.unwrap();
     first.put("a", 1, <_>::default());
     first.apply(
         expiring.id(),
