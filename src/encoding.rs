@@ -13,6 +13,10 @@ const UTF_32_MARKS: [[u8; 4]; 2] = [[0xFF, 0xFE, 0, 0], [0, 0, 0xFE, 0xFF]];
 /// The most bytes of UTF-8 that a stream of UTF-16 is decoded to at once.
 const DECODED_MAX_BYTES: usize = 64 << 10;
 
+/// The advice for text with zero bytes, which is valid UTF-8 but seldom meant as such.
+pub(crate) const ZERO_BYTES_ADVICE: &str =
+    "if it is UTF-16 without a byte order mark, convert it with: iconv -f UTF-16LE -t UTF-8";
+
 /// The reason why bytes cannot be decoded as text. Each error message is a phrase that completes a
 /// sentence such as "the value is …".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -23,7 +27,8 @@ pub(crate) enum EncodingError {
     InvalidUtf16,
     #[error(
         "not valid UTF-8 (byte 0x{0:02X}); if it is text in a legacy encoding such as \
-         Windows-1252 or Latin-1, convert it with: iconv -f WINDOWS-1252 -t UTF-8"
+         Windows-1252 or Latin-1, convert it with: iconv -f WINDOWS-1252 -t UTF-8; UTF-16 needs \
+         a byte order mark"
     )]
     InvalidUtf8(u8),
 }

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::{CHANGED, CommonArgs, REJECTED, json_line, version_json};
 use crate::cli::variables::Variables;
 use crate::cli::{FAILED, USAGE_ERROR, fail};
-use crate::encoding;
+use crate::encoding::{self, ZERO_BYTES_ADVICE};
 use crate::terminal::{escape, stdin_with_hint};
 
 /// Write and delete several keys in order. A batch is not atomic.
@@ -118,6 +118,9 @@ fn read_writes() -> Result<Vec<InputWrite>, Box<dyn std::error::Error>> {
     let mut bytes = Vec::new();
     stdin_with_hint().read_to_end(&mut bytes)?;
     let text = encoding::decode(&bytes)?;
+    if text.contains('\0') {
+        return Err(format!("standard input has zero bytes; {ZERO_BYTES_ADVICE}").into());
+    }
     let writes: Vec<InputWrite> = if text.trim_start().starts_with('[') {
         serde_json::from_str(&text)?
     } else {

@@ -8,7 +8,7 @@ use std::io::{self, Read};
 
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::encoding;
+use crate::encoding::{self, ZERO_BYTES_ADVICE};
 use crate::terminal::{eprint_line, stdin_with_hint};
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -70,6 +70,10 @@ fn read_stdin() -> io::Result<String> {
         eprint_line("warning: standard input is empty, so the value is the empty string");
     } else if text.trim().is_empty() {
         eprint_line("warning: standard input is blank, so the value is only white space");
+    } else if text.contains('\0') {
+        eprint_line(&format!(
+            "warning: the value has zero bytes; {ZERO_BYTES_ADVICE}"
+        ));
     }
     Ok(text.to_owned())
 }

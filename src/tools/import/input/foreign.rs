@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use crate::encoding::ZERO_BYTES_ADVICE;
+
 const TO_JSON_LINES: &str = r#"convert it to one {"key": KEY, "value": VALUE} on each line"#;
 
 /// The advice for an RDB file. The suggested command loads a copy, so that Redis cannot change the
@@ -99,7 +101,15 @@ fn format_of(record: &str) -> Option<(&'static str, &'static str)> {
         name.is_some_and(|name| !name.contains([' ', ',', ';', '\t']))
     };
     let format = if record.contains(|it: char| it.is_control() && !it.is_ascii_whitespace()) {
-        "binary data, or UTF-16 without a byte order mark"
+        let has_zero_bytes = record.contains('\0');
+        return Some((
+            "binary data",
+            if has_zero_bytes {
+                ZERO_BYTES_ADVICE
+            } else {
+                TO_JSON_LINES
+            },
+        ));
     } else if record.starts_with('{') {
         let is_consul = record.contains(r#""LockIndex""#);
         return is_consul.then_some(("a response of Consul's HTTP API", "run: consul kv export"));

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::Fixture;
 use crate::cli::redirect::redirected;
 use crate::support::files::path_in;
+use crate::support::process::run_with_input;
 use crate::support::{Finished, run};
 
 impl Fixture {
@@ -54,9 +55,10 @@ fn encodings_line_ends_and_blank_lines_do_not_change_a_value() {
 }
 
 #[test]
-fn zero_bytes_in_a_value_are_stored() {
+fn zero_bytes_in_a_value_are_stored_with_a_warning() {
     let fixture = Fixture::new();
-    fixture.put_file(b"a\0b\0c\0").expect_code(0);
+    let output = fixture.put_file(b"a\0b\0c\0").expect_code(0);
+    assert!(output.stderr.contains("byte order mark"), "{output:?}");
     assert_eq!(fixture.stored(), "a\0b\0c\0");
 }
 
@@ -91,4 +93,14 @@ fn json_with_a_comment_or_a_title_is_stored_as_a_string_and_the_cause_is_named()
         assert!(output.stderr.contains(cause), "{output:?}");
         assert_eq!(fixture.stored(), text);
     }
+}
+
+#[test]
+fn a_batch_in_utf16_without_a_mark_is_refused_by_name() {
+    let fixture = Fixture::new();
+    let writes = r#"{"key":"conf","value":1}"#.chars().flat_map(|it| [it, '\0']);
+    let output = run_with_input(fixture.command(&["batch"]), &writes.collect::<String>());
+    assert!(output.stderr.contains("byte order mark"), "{output:?}");
+    fixture.stdout_of(&["put", "other", "1"]);
+    assert_eq!(fixture.stdout_of(&["list"]), "other\n");
 }

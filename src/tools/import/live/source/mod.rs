@@ -107,7 +107,7 @@ fn describe_certificate(address: &SourceAddress, error: &RedisError) -> Option<S
         "does not list this host in its subjectAltName; use a name that it lists, or give \
          --source-skip-name-check beside --source-ca-file"
     } else if mentions(&["expired", "notvalidyet"]) {
-        "is not valid at this time; check this machine's clock, or skip all checks with \
+        "is not valid at this time; renew it, check this machine's clock, or skip all checks with \
          --source-insecure"
     } else if !address.has_custom_tls() {
         "is not trusted by this system; give --source-ca-file the file that redis-cli takes as \
@@ -117,7 +117,7 @@ fn describe_certificate(address: &SourceAddress, error: &RedisError) -> Option<S
          or skip all checks with --source-insecure"
     } else if mentions(&["unsupportedcertversion", "causedasendentity"]) {
         "has X.509 version 1 or is marked as a CA, so it must itself be in --source-ca-file; name \
-         the right file, or skip all checks with --source-insecure"
+         the right file, and for version 1 also give --source-skip-name-check"
     } else {
         "is unfit for a server; replace it, or skip all checks with --source-insecure"
     };
