@@ -235,14 +235,15 @@ mod long {
         assert_eq!(first.transcript, second.transcript);
     }
 
-    /// An owner of the site has a broken link. In turn: both owners count as slow, a global write has
-    /// gone to the other one, the link leads to the other site, and only the lacking owner is fit.
+    /// An owner of the site has a broken link. In turn: both owners count as slow, only the latest
+    /// responder has the dependencies, the link leads to the other site, and only the lacking owner
+    /// is fit.
     #[test]
     #[ignore = "second tier"]
     fn a_group_goes_to_the_owner_that_has_its_dependencies() {
         run_plans(
             |it| HomesPlan::from_seed(it).varied(),
-            [124_500_007, 124_500_426, 124_600_303, 124_600_631],
+            [124_500_007, 125_452_355, 124_600_303, 124_600_631],
         );
     }
 
