@@ -12,10 +12,11 @@
 //!
 //! `View` sends the list of peers and this node's report on which members are up to `Broadcaster`,
 //! and every membership change to `Causality`. It publishes the [`SharedTopology`] that request
-//! routing reads.
+//! routing reads. It also stores the members' regions and the result of the upgrade check.
 
 mod event_log;
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,12 +26,15 @@ use crate::core::Millis;
 use crate::core::membership::view::{
     Membership, MembershipEffect, MembershipEvent, MembershipSnapshot, SenderState,
 };
+use crate::core::wire::link::VersionRange;
+use crate::disk::Disk;
 use crate::messages::causality::PeerReported;
 use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail, Reply};
 use crate::messages::peers::{
     AnnounceLiveness, LinkChanged, LinksChanged, LivenessReported, ProbePeer,
 };
+use crate::messages::shared_value::SharedValue;
 use crate::messages::view::{
     AddMember, BootstrapChanged, ChangeMap, ForgetDownMembers, Leave, MapLearned, MapReady,
     ReadView, ReceiveHeartbeat, RemoveMember, SharedTopology, ViewChanged,
@@ -49,6 +53,11 @@ pub struct ViewParts {
     pub membership: Membership,
     /// The shared value in which the actor publishes routing information.
     pub topology: SharedTopology,
+    /// The protocol versions that the links offer. The actor narrows them when the upgrade check
+    /// passes.
+    pub offered_versions: SharedValue<VersionRange>,
+    /// The disk that stores the notes on the members; `None` if the node keeps no data on disk.
+    pub disk: Option<Rc<dyn Disk>>,
     /// The node's monotonic clock.
     pub uptime: Uptime,
     /// The wall clock. The actor uses it to date new generations, new shard maps, and decisions to
@@ -113,6 +122,24 @@ impl View {
         self.perform(effects, ctx);
         if self.is_topology_outdated {
             self.publish_topology();
+        }
+        self.review_notes(now);
+    }
+
+    /// Runs the upgrade check, and stores the notes on the members if they have changed.
+    fn review_notes(&mut self, now: Millis) {
+        let Some(notes) = self.parts.membership.review_notes(now) else {
+            return;
+        };
+        let offered = &self.parts.offered_versions;
+        if notes.is_upgraded && *offered.get() != VersionRange::UPGRADED {
+            log::info!("no member is known to run 0.7.0; this node now refuses that release");
+            offered.set(VersionRange::UPGRADED);
+        }
+        let metrics = &self.parts.metrics;
+        metrics.upgrade_finished.set(notes.is_upgraded.into());
+        if let Some(disk) = &self.parts.disk {
+            disk.store_notes(notes);
         }
     }
 
@@ -328,8 +355,10 @@ impl Handler<Mail<LivenessReported>> for View {
 
     fn handle(&mut self, mail: Mail<LivenessReported>, _: &mut Context<Self>) {
         let LivenessReported { peer, report } = mail.open();
-        self.parts.membership.set_report(peer, report);
         self.is_topology_outdated = true;
+        if self.parts.membership.set_report(peer, report) {
+            self.publish_topology();
+        }
     }
 }
 

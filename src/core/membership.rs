@@ -24,7 +24,11 @@
 //! - [`liveness`] is the evidence that a member is up: the status of links, and peers' reports.
 //! - [`cluster`] is the replicated state: members, their generations, operators' decisions and the
 //!   shard maps. It travels with heartbeats and converges by merging.
+//! - [`regions`] is what a node knows of each member's Redis region.
+//! - [`upgrade`] is the check that ends an upgrade from the previous release.
 
 pub mod cluster;
 pub mod liveness;
+pub mod regions;
+pub mod upgrade;
 pub mod view;

@@ -1,7 +1,7 @@
 //! Creates files and directories that only their owner can read.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -11,6 +11,21 @@ pub(super) fn writable() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600);
     options
+}
+
+/// Replaces the file `name` in `directory` atomically, and syncs it. The file keeps its mode.
+pub(super) fn replace(directory: &Path, name: &str, contents: &[u8]) -> io::Result<()> {
+    let target = directory.join(name);
+    let temporary = target.with_extension("new");
+    let mut file = writable().create(true).truncate(true).open(&temporary)?;
+    if let Ok(replaced) = fs::metadata(&target) {
+        // A failure is ignored, because some file systems do not support permissions.
+        let _ = file.set_permissions(replaced.permissions());
+    }
+    file.write_all(contents)?;
+    file.sync_all()?;
+    fs::rename(&temporary, target)?;
+    File::open(directory)?.sync_all()
 }
 
 /// Creates a directory and its missing ancestors with mode 700.

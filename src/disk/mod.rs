@@ -14,6 +14,7 @@ mod frame;
 mod log;
 mod log_end;
 mod loss_record;
+mod notes_file;
 mod progress;
 mod provisional;
 mod record;
@@ -29,6 +30,7 @@ use std::rc::Rc;
 use futures::future::LocalBoxFuture;
 
 use crate::core::id::writer::Generation;
+use crate::core::membership::view::MemberNotes;
 use crate::core::replica::ReplicaCheckpoint;
 use crate::core::replica::durability::persistence::DiskRoom;
 use crate::core::store::{LogUsage, Store, StoreChanges};
@@ -77,6 +79,10 @@ pub trait Disk: fmt::Debug {
     /// must then ask again.
     fn sync(&self) -> LocalBoxFuture<'static, bool>;
 
+    /// Replaces the notes on the members, before any later batch is persisted. A disk without any
+    /// room stores them once it has some.
+    fn store_notes(&self, notes: MemberNotes);
+
     /// True while the disk has no room for clients' values. The result is up to date even before
     /// the first batch is persisted, and while a batch is waiting for free space.
     fn is_full(&self) -> bool;
@@ -101,6 +107,8 @@ pub struct RecoveredState<D = Rc<dyn Disk>> {
     pub generation: Generation,
     /// The replica's last saved state (clocks, members, shard map); `None` if none was saved yet.
     pub checkpoint: Option<ReplicaCheckpoint>,
+    /// The last stored notes on the members; the default if there are none.
+    pub notes: MemberNotes,
     /// The current version of each key.
     pub versions: Store,
 }
@@ -113,6 +121,7 @@ impl RecoveredState<DataDirectory> {
             directory_id: self.directory_id,
             generation: self.generation,
             checkpoint: self.checkpoint,
+            notes: self.notes,
             versions: self.versions,
         }
     }

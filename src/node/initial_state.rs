@@ -5,6 +5,7 @@ use std::rc::Rc;
 use crate::config::Settings;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
+use crate::core::membership::view::MemberNotes;
 use crate::core::replica::ReplicaCheckpoint;
 use crate::core::sharding::map::MapOrigin;
 use crate::core::store::Store;
@@ -19,6 +20,7 @@ pub(super) struct InitialState {
     /// no checkpoint.
     pub(super) previous_identity: Option<(Member, Generation)>,
     pub(super) checkpoint: Option<ReplicaCheckpoint>,
+    pub(super) notes: MemberNotes,
     pub(super) versions: Store,
     pub(super) disk: Option<Rc<dyn Disk>>,
     /// The ID of the data directory. `None` if the node keeps no data on disk.
@@ -60,6 +62,7 @@ impl InitialState {
         }
         Self {
             checkpoint: recovered.checkpoint,
+            notes: recovered.notes,
             versions: recovered.versions,
             disk: Some(recovered.disk),
             directory_id: Some(recovered.directory_id),
@@ -76,6 +79,7 @@ impl InitialState {
             cluster: ClusterState::new(own, generation, &members(settings), map),
             previous_identity: None,
             checkpoint: None,
+            notes: MemberNotes::default(),
             versions: Store::default(),
             disk: None,
             directory_id: None,

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
+use crate::core::wire::link::VersionRange;
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::AcceptLink;
+use crate::messages::shared_value::SharedValue;
 use crate::service::NodeHandle;
 use crate::transport::LinkStream;
 
@@ -19,14 +21,20 @@ const HELLOS_MAX: usize = 256;
 pub(super) struct LinkAcceptor {
     handle: NodeHandle,
     broadcaster: Edge<AcceptLink>,
+    offered_versions: SharedValue<VersionRange>,
     hellos: Arc<Semaphore>,
 }
 
 impl LinkAcceptor {
-    pub(super) fn new(handle: NodeHandle, broadcaster: Edge<AcceptLink>) -> Self {
+    pub(super) fn new(
+        handle: NodeHandle,
+        broadcaster: Edge<AcceptLink>,
+        offered_versions: SharedValue<VersionRange>,
+    ) -> Self {
         Self {
             handle,
             broadcaster,
+            offered_versions,
             hellos: Arc::new(Semaphore::new(HELLOS_MAX)),
         }
     }
@@ -37,8 +45,13 @@ impl LinkAcceptor {
         };
         let handle = self.handle.clone();
         let broadcaster = self.broadcaster.clone();
+        let own_versions = *self.offered_versions.get();
         actix_rt::spawn(async move {
             if let Some(offered) = handle.open_link(stream).await {
+                // The link refuses such a peer, but logs the refusal only if the peer is a member.
+                if own_versions.negotiate(offered.versions).is_none() {
+                    handle.log_outdated_peer(offered.peer);
+                }
                 // If the mailbox is full, the connection closes and the peer dials again.
                 let _ = broadcaster.offer(AcceptLink { offered });
             }

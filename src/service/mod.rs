@@ -347,6 +347,7 @@ mod tests {
                 unreachable: Vec::new(),
                 round_trips_ms: std::collections::BTreeMap::new(),
                 versions: std::collections::BTreeMap::new(),
+                without_port: std::collections::BTreeSet::new(),
                 zones: std::collections::BTreeMap::new(),
                 sites: std::collections::BTreeMap::new(),
                 down_since: std::collections::BTreeMap::new(),

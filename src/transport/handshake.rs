@@ -77,7 +77,8 @@ pub struct OfferedLink {
     /// The node that has dialled.
     pub peer: Address,
     generation: Generation,
-    versions: VersionRange,
+    /// The protocol versions that it offers.
+    pub versions: VersionRange,
     stream: Box<dyn LinkStream>,
 }
 

@@ -7,6 +7,7 @@ mod pushes;
 mod relay;
 mod repairs;
 mod secrets;
+mod versions;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -22,7 +23,9 @@ use causet::core::link::outbox::OutboxLimits;
 use causet::core::membership::cluster::NodeIdentity;
 use causet::core::membership::liveness::Contact;
 use causet::core::wire::envelope::{EnvelopeIdentity, Rejection};
-use causet::core::wire::link::{Acknowledgement, CONFIRMATION, Frame, Hello, LinkRequest};
+use causet::core::wire::link::{
+    Acknowledgement, CONFIRMATION, Frame, Hello, LinkRequest, VersionRange,
+};
 use causet::core::wire::{ForwardResponse, PushRefusal, PushResponse};
 use causet::messages::causality::{
     AcknowledgementRequested, DeliverBatch, PushAcknowledged, RepairFetched,
@@ -32,6 +35,7 @@ use causet::messages::peers::{
     HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported, PushesDelayed, RelayOpened,
     SetRole,
 };
+use causet::messages::shared_value::SharedValue;
 use causet::messages::store::ReadsShared;
 use causet::messages::view::ReceiveHeartbeat;
 use causet::metrics::Metrics;
@@ -97,6 +101,7 @@ struct Fixture {
     reads: Received<ReadsShared>,
     executions: Received<Execution>,
     relays: tokio::sync::mpsc::UnboundedReceiver<RelayOpened>,
+    offered_versions: SharedValue<VersionRange>,
     metrics: Metrics,
 }
 
@@ -126,7 +131,9 @@ impl Fixture {
             async { response.await.unwrap_or(ForwardResponse::Abandoned) }
         });
         let (relay_opened, relays) = tokio::sync::mpsc::unbounded_channel();
+        let offered_versions = SharedValue::new(VersionRange::SUPPORTED);
         let parts = PeerLinkParts {
+            offered_versions: offered_versions.clone(),
             relay_opened,
             executor,
             config: CONFIG,
@@ -165,6 +172,7 @@ impl Fixture {
             reads,
             executions,
             relays,
+            offered_versions,
             metrics,
         }
     }

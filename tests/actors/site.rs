@@ -109,6 +109,7 @@ impl Rig {
                 unreachable: Vec::new(),
                 round_trips_ms: BTreeMap::new(),
                 versions: BTreeMap::new(),
+                without_port: std::collections::BTreeSet::new(),
                 zones: BTreeMap::new(),
                 sites: BTreeMap::new(),
                 down_since: BTreeMap::new(),

@@ -6,23 +6,30 @@ mod heartbeats;
 mod links;
 mod maps;
 mod members;
+mod notes;
 
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::Actor;
 use causet::actors::view::{View, ViewParts};
 use causet::core::Millis;
-use causet::core::id::Address;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member};
+use causet::core::id::{Address, Zone};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::membership::liveness::{Contact, LinkStatus};
-use causet::core::membership::view::{Membership, MembershipConfig, MembershipSnapshot};
+use causet::core::membership::view::{
+    MemberNotes, Membership, MembershipConfig, MembershipSnapshot,
+};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
 use causet::core::wire::Heartbeat;
+use causet::core::wire::link::VersionRange;
 use causet::messages::causality::PeerReported;
 use causet::messages::peers::{AnnounceLiveness, LinkChanged, LinksChanged, ProbePeer};
+use causet::messages::shared_value::SharedValue;
 use causet::messages::view::{
     AddMember, AddOutcome, ReadView, ReceiveHeartbeat, RemoveMember, RemoveOutcome, SharedTopology,
     ViewChanged,
@@ -32,6 +39,7 @@ use causet::time::Uptime;
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
+use self::notes::NotesDisk;
 use crate::builders::{address, addresses, generation, identity, member, report};
 use crate::support::{Mailbox, Received, SetClock, pass, probe};
 
@@ -60,6 +68,10 @@ struct Setup {
     /// The identity that node 1 saved in a checkpoint before it restarted; `None` if it starts
     /// without a checkpoint.
     previous_identity: Option<(Member, Generation)>,
+    /// The table `[regions]`.
+    regions: BTreeMap<Address, Zone>,
+    /// The notes in the data directory.
+    notes: MemberNotes,
 }
 
 impl Setup {
@@ -69,6 +81,8 @@ impl Setup {
             config: CONFIG,
             map: ShardMap::unsharded(),
             previous_identity: None,
+            regions: BTreeMap::new(),
+            notes: MemberNotes::default(),
         }
     }
 
@@ -86,6 +100,7 @@ impl Setup {
             rng,
             0,
         )
+        .with_notes(self.regions, self.notes)
     }
 }
 
@@ -99,6 +114,8 @@ struct Fixture {
     changes: Received<ViewChanged>,
     reports: Received<PeerReported>,
     topology: SharedTopology,
+    offered_versions: SharedValue<VersionRange>,
+    disk: Rc<NotesDisk>,
     metrics: Metrics,
 }
 
@@ -110,11 +127,12 @@ impl Fixture {
             map: setup.map.clone(),
             view: Vec::new(),
             unreachable: Vec::new(),
-            round_trips_ms: std::collections::BTreeMap::new(),
-            versions: std::collections::BTreeMap::new(),
-            zones: std::collections::BTreeMap::new(),
-            sites: std::collections::BTreeMap::new(),
-            down_since: std::collections::BTreeMap::new(),
+            round_trips_ms: BTreeMap::new(),
+            versions: BTreeMap::new(),
+            without_port: std::collections::BTreeSet::new(),
+            zones: BTreeMap::new(),
+            sites: BTreeMap::new(),
+            down_since: BTreeMap::new(),
         });
         let (links_changed, links) = probe();
         let (announce_liveness, announcements) = probe();
@@ -125,7 +143,11 @@ impl Fixture {
         let uptime = Uptime::starting();
         let wall = SetClock::default();
         wall.set(WALL_MS);
+        let offered_versions = SharedValue::new(VersionRange::SUPPORTED);
+        let disk = Rc::<NotesDisk>::default();
         let parts = ViewParts {
+            offered_versions: offered_versions.clone(),
+            disk: Some(disk.clone()),
             membership: setup.membership(),
             topology: topology.clone(),
             uptime,
@@ -146,6 +168,8 @@ impl Fixture {
             changes,
             reports,
             topology,
+            offered_versions,
+            disk,
             metrics,
         }
     }

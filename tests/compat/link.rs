@@ -13,7 +13,7 @@ use causet::core::wire::link::{
     CONFIRMATION, CONTINUATION, ClusterTable, ForwardFrame, Frame, FrameDecoder, Hello,
     LinkRequest, VersionRange,
 };
-use causet::core::wire::{ServingStatus, WriteBatch};
+use causet::core::wire::{PREVIOUS_PROTOCOL, ServingStatus, WriteBatch};
 use causet::core::write::cell::CellName;
 use causet::core::write::patch::Patch;
 use causet::core::write::plan::{PatchPlan, PlannedIncarnation};
@@ -34,7 +34,7 @@ fn split_hello(bytes: &[u8]) -> (Hello, &[u8]) {
 }
 
 fn decode_frames(bytes: &[u8]) -> Vec<Frame> {
-    let mut decoder = FrameDecoder::default();
+    let mut decoder = FrameDecoder::new(PREVIOUS_PROTOCOL);
     decoder.extend(bytes);
     std::iter::from_fn(|| decoder.next_frame().unwrap()).collect()
 }

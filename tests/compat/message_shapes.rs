@@ -62,6 +62,7 @@ const UNSHAPED_IN_FRAMES: &[&str] = &[
     "Frame::DetachedPush",
     "Frame::Push",
     "Frame::Reads",
+    "Frame::Regions",
     "Frame::Relay",
     "Frame::SpanMarks",
 ];

@@ -247,7 +247,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_are_decoded_or_rejected(bytes in vec(any::<u8>(), 0..200)) {
         check_as_every_message(&bytes)?;
-        check_as_every_message(&[&[wire::PROTOCOL][..], &bytes].concat())?;
+        check_as_every_message(&[&[wire::CALL_VERSION][..], &bytes].concat())?;
     }
 
     #[test]

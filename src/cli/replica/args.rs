@@ -117,6 +117,10 @@ impl GivenSettings {
     /// Returns the validated settings.
     pub(crate) fn validated(&self, variables: &Variables) -> Result<Settings, SettingsError> {
         let mut settings = Settings::validated(&self.raw)?;
+        for (region, nodes) in self.regions.iter().flat_map(Regions::iter) {
+            let members = nodes.iter().map(|it| (*it, region.clone()));
+            settings.member_regions.extend(members);
+        }
         // Other programs also read `RUST_LOG`, so its value is not validated.
         if let (Some(filter), None) = (variables.text("RUST_LOG"), self.find("log")) {
             filter.clone_into(&mut settings.log);

@@ -2,9 +2,11 @@
 //! member, and the reports of its peers (protocol §11).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::regions::RegionReport;
 use crate::core::id::Zone;
 use crate::core::id::writer::Member;
 
@@ -78,10 +80,10 @@ impl LinkStatus {
 pub struct LivenessReport {
     /// The sender's zone, if it has one.
     pub zone: Option<Zone>,
-    /// The sender's Redis site. This field is not sent. The receiving link copies the site from the
-    /// reports of the sender's Redis port.
+    /// The regions that the sender knows. They travel in a frame of their own, and are `None` until
+    /// that frame has arrived.
     #[serde(skip)]
-    pub site: Option<Zone>,
+    pub regions: Option<Arc<RegionReport>>,
     /// The nodes from which the sender currently receives messages on its own links.
     pub heard: BTreeSet<Member>,
     /// The members that the sender has seen up and now considers down.

@@ -20,6 +20,7 @@ mod forgetting;
 mod heartbeats;
 mod links;
 mod maps;
+mod notes;
 mod peer;
 
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ pub use self::effect::{
 };
 pub use self::heartbeats::SenderState;
 pub use self::maps::{MapChange, MapOutcome};
+pub use self::notes::MemberNotes;
 use self::peer::{PeerRecord, PeerStatus};
 use crate::core::Millis;
 use crate::core::collect::CollectTree;
@@ -39,6 +41,8 @@ use crate::core::id::writer::{Generation, Member};
 use crate::core::id::{Address, Zone};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::LivenessReport;
+use crate::core::membership::regions::KnownRegions;
+use crate::core::membership::upgrade::UpgradeCheck;
 use crate::core::sharding::map::MapId;
 
 /// The interval of the membership timer. A peer's liveness report takes effect within this time. In
@@ -83,7 +87,7 @@ pub enum RemoveOutcome {
 pub struct MembershipConfig {
     /// This node's zone, if it has one.
     pub zone: Option<Zone>,
-    /// The site of this node's Redis port, if it has one.
+    /// The region of this node's Redis port; `None` if the node has no such port.
     pub site: Option<Zone>,
     /// How long a member still counts as up after the last evidence that it is alive, in
     /// milliseconds.
@@ -109,6 +113,10 @@ pub struct Membership {
     /// record only while that node is up, has time to respond, or has a link.
     peers: BTreeMap<Address, PeerRecord>,
     cluster: ClusterState,
+    regions: KnownRegions,
+    upgrade: UpgradeCheck,
+    /// The notes that [`Membership::review_notes`] returned last.
+    stored_notes: MemberNotes,
     /// The address and generation that wrote the checkpoint from which this node started, if any.
     previous_identity: Option<(Member, Generation)>,
     /// True once the replica has copied its initial data. Until then, this node does not forget
@@ -172,6 +180,9 @@ impl Membership {
                 .collect_map(),
             reported_map: cluster.active_map().id(),
             cluster,
+            regions: KnownRegions::default(),
+            upgrade: UpgradeCheck::new(now),
+            stored_notes: MemberNotes::default(),
             previous_identity,
             bootstrapped: false,
             is_disk_hung: false,
@@ -581,7 +592,7 @@ mod tests {
         let members = |numbers| view(numbers).into_iter().map(Member::new).collect();
         LivenessReport {
             zone: None,
-            site: None,
+            regions: Some(Arc::default()),
             heard: members(heard),
             down: members(down),
         }

@@ -6,6 +6,7 @@ use super::map::{Location, ShardMap};
 use crate::core::Millis;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId, Zone};
+use crate::core::membership::regions::default_region;
 
 /// A snapshot of the shard map and of the live nodes, for routing requests. The snapshot never
 /// changes, so it becomes stale when the cluster changes.
@@ -27,9 +28,13 @@ pub struct Topology {
     /// The last known zone of each member. Includes members that are down or were forgotten
     /// automatically.
     pub zones: BTreeMap<Address, Zone>,
-    /// The last known Redis site of each member. Includes members that are down or were forgotten
-    /// automatically.
+    /// The last known region of each member's Redis port. Includes members that are down or were
+    /// forgotten automatically. A member of release 0.7.0 that names no site is in the default
+    /// region, whether or not it has a port.
     pub sites: BTreeMap<Address, Zone>,
+    /// The members that are known to have no Redis port. Includes members that are down or were
+    /// forgotten automatically. A member that is neither here nor in `sites` has an unknown region.
+    pub without_port: BTreeSet<Address>,
     /// When each absent member went down, as this node's uptime, or 0 if the time is unknown.
     /// Includes members that were forgotten automatically. Also includes members that this node has
     /// failed to connect to since this node's start, although their grace period keeps them in the
@@ -137,11 +142,12 @@ impl Topology {
     }
 
     /// Returns the nodes in the view, each with its site and zone. A reshard assigns these nodes to
-    /// shards.
+    /// shards. The default region counts as no site, because it says nothing of where a node is.
     pub fn located_view(&self) -> impl Iterator<Item = (Member, Location<'_>)> {
-        self.view.iter().map(|node| {
+        let unnamed = default_region();
+        self.view.iter().map(move |node| {
             let location = Location {
-                site: self.sites.get(node),
+                site: self.sites.get(node).filter(|it| **it != unnamed),
                 zone: self.zones.get(node),
             };
             (Member::new(*node), location)
@@ -290,6 +296,7 @@ mod tests {
             versions: BTreeMap::new(),
             zones: BTreeMap::new(),
             sites: BTreeMap::new(),
+            without_port: BTreeSet::new(),
             down_since: BTreeMap::new(),
         }
     }
@@ -303,6 +310,15 @@ mod tests {
 
     const S0: ShardId = ShardId(0);
     const S1: ShardId = ShardId(1);
+
+    #[test]
+    fn a_reshard_ignores_the_default_region() {
+        let mut topology = topology(&[1, 2, 3], &[]);
+        let regions = [default_region(), "east".parse().unwrap()];
+        topology.sites = addresses(&[1, 2]).into_iter().zip(regions).collect();
+        let located = topology.located_view().map(|(_, it)| it.site.is_some());
+        assert!(located.eq([false, true, false]));
+    }
 
     #[test]
     fn the_downtime_of_missing_writes_is_that_of_the_writer_that_went_down_last() {

@@ -72,12 +72,17 @@ impl IdentityCheck {
             Err(error) => {
                 let malformed = &self.metrics.peer_messages_malformed;
                 malformed.with_label_values(&["link"]).inc();
-                if self.refused_link_log.allows(None) {
-                    log::warn!("refused a link from another node: {error}");
-                }
+                self.log_refused_link("another node", &error);
             }
         }
         None
+    }
+
+    /// Logs why a link from `peer` was refused, unless such a line was logged recently.
+    pub(in crate::service) fn log_refused_link(&self, peer: &str, error: &HandshakeError) {
+        if self.refused_link_log.allows(None) {
+            log::warn!("refused a link from {peer}: {error}");
+        }
     }
 
     /// Updates the `causet_peer_refused` metric. The node calls this whenever its metrics are read,

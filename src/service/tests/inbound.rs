@@ -22,7 +22,8 @@ async fn receive_in(node: &Fixture, version: u8, operation: ForwardedOperation) 
 }
 
 pub(super) async fn receive(node: &Fixture, request: KvsRequest) -> ForwardResponse {
-    wire::decode(&receive_in(node, wire::PROTOCOL, ForwardedOperation::Kvs(request)).await).unwrap()
+    wire::decode(&receive_in(node, wire::CALL_VERSION, ForwardedOperation::Kvs(request)).await)
+        .unwrap()
 }
 
 #[actix_rt::test]

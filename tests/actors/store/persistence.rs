@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use causet::core::membership::cluster::ClusterState;
+use causet::core::membership::view::MemberNotes;
 use causet::core::replica::durability::persistence::DiskRoom;
 use causet::core::replica::{DroppedTombstones, LossReports, MergeMarks, ReplicaCheckpoint};
 use causet::core::sharding::map::ShardMap;
@@ -51,6 +52,8 @@ impl Disk for FakeDisk {
         self.syncs.borrow_mut().push(sender);
         Box::pin(async { outcome.await.unwrap_or(false) })
     }
+
+    fn store_notes(&self, _: MemberNotes) {}
 
     fn is_full(&self) -> bool {
         self.is_full.get()

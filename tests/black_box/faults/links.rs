@@ -9,6 +9,8 @@ use causet::core::wire::link::{CONFIRMATION, Hello, LINK_FIRST_BYTE, VersionRang
 use serde_json::json;
 
 use crate::support::cluster::Cluster;
+use crate::support::directories::{format_of, persistent};
+use crate::support::files::{path_in, temp_dir};
 use crate::support::listener::{Listener, Server};
 use crate::support::metadata::Metadata;
 use crate::support::replica::Replica;
@@ -98,6 +100,63 @@ fn a_peer_of_0_6_0_that_dials_is_refused_and_the_log_names_the_step() {
     assert_eq!(answer.versions.oldest, 13);
     await_upgrade_step(&replica, "refused a link");
     assert_eq!(replica.view(), [replica.name()]);
+}
+
+/// Waits until the node's upgrade check has passed, and its directory has format 7.
+#[track_caller]
+fn await_stamp(replica: &Replica, directory: &str) {
+    until(TIMEOUT, "the upgrade check has passed", || {
+        replica.metrics().value("causet_upgrade_finished") > Some(0.5) && format_of(directory) == 7
+    });
+}
+
+#[test]
+fn a_member_of_0_7_0_keeps_the_directory_at_format_6_until_it_is_upgraded() {
+    secured_mode::without_security();
+    let dir = temp_dir();
+    let data = path_in(&dir, "data");
+    let upgraded = Replica::builder();
+    let peer = upgraded.address().to_string();
+    let replica = persistent(&data).view(&peer).spawn();
+    let hello = hello_with_versions(&peer, &replica.name(), 12, 13);
+    eventually(TIMEOUT, "the node answers the hello", || {
+        let mut link = TcpStream::connect(replica.name())?;
+        link.write_all(&[&hello[..], &[CONFIRMATION]].concat())?;
+        let mut answer = vec![0];
+        link.read_exact(&mut answer)?;
+        // The node closes the connection when the link has been silent for too long.
+        let _ = link.read_to_end(&mut answer);
+        io::Result::Ok(())
+    });
+    // Longer than the 10 s for which a node waits for a member that it knows nothing of.
+    always(now(), std::time::Duration::from_secs(11), || {
+        assert_eq!(format_of(&data), 6);
+    });
+    let _upgraded = upgraded.view(&replica.name()).spawn();
+    await_stamp(&replica, &data);
+}
+
+#[test]
+fn after_the_upgrade_check_0_7_0_is_refused_for_good_and_the_log_names_the_step() {
+    secured_mode::without_security();
+    let dir = temp_dir();
+    let data = path_in(&dir, "data");
+    let mut replica = persistent(&data).spawn();
+    await_stamp(&replica, &data);
+    replica.kill();
+    replica.restart();
+    replica.await_ready();
+    let peer = ports::unused_address();
+    let hello = hello_with_versions(&peer, &replica.name(), 12, 13);
+    let answer = send_until_closed(&replica, &hello);
+    let answer = Hello::decode(&answer[Hello::HEAD_BYTES..]).unwrap();
+    assert_eq!(answer.versions, VersionRange::UPGRADED);
+    let refusal = format!("refused a link from {peer}: it runs 0.7.0");
+    eventually(TIMEOUT, "the log names the step", || {
+        let log = replica.log();
+        (log.contains(&refusal) && log.contains("upgrade it to this node's release")).ok_or(log)
+    });
+    assert_eq!(format_of(&data), 7);
 }
 
 /// Otherwise a rolling upgrade would replace one replica after another by an empty one.

@@ -12,7 +12,7 @@ use crate::support::contents::{Contents, assert_absent, assert_serves, await_set
 use crate::support::directories::{copy_of, fixture_path, format_of};
 use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::redis::{self, Client};
-use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, Response, TIMEOUT, ports};
+use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, Response, TIMEOUT, ports, until};
 
 const FORMAT_1: &str = "directory-1";
 const FORMAT_2: &str = "directory-2";
@@ -352,7 +352,9 @@ fn check_with_queues(fixture: &str, nodes: usize, keys: usize) {
     let dir = temp_dir();
     let cluster = start_as(|| redis::node(QUEUES), fixture, &dir, nodes);
     for node in 1..=nodes {
-        assert_eq!(format_of(&path_in(&dir, &format!("replica-{node}"))), 6);
+        until(TIMEOUT, "the directory has format 7", || {
+            format_of(&path_in(&dir, &format!("replica-{node}"))) == 7
+        });
     }
     assert_serves_redis_through_a_restart(cluster, keys);
 }

@@ -136,7 +136,7 @@ pub(crate) fn frames() -> Vec<Frame> {
         Frame::Liveness(Arc::default()),
         Frame::Liveness(Arc::new(LivenessReport {
             zone: Some("eu-west-1a".parse().unwrap()),
-            site: None,
+            regions: None,
             heard: [member(1), member(3)].into(),
             down: [member(2)].into(),
         })),
@@ -148,7 +148,14 @@ pub(crate) fn frames() -> Vec<Frame> {
     let all = frames.into_iter().chain(acknowledgements);
     every_variant_before(
         all.chain(forward_frames().map(Frame::Forward)),
-        &["DetachedPush", "Reads", "Push", "Relay", "SpanMarks"],
+        &[
+            "DetachedPush",
+            "Reads",
+            "Push",
+            "Relay",
+            "SpanMarks",
+            "Regions",
+        ],
     )
     .collect()
 }

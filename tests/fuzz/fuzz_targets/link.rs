@@ -64,7 +64,7 @@ fn run_session(bytes: &[u8], piece: usize) -> (Vec<LinkEffect>, bool) {
         refusal: None,
         now_us: 1_000,
     };
-    let mut session = LinkSession::new(peer, LIMITS, false);
+    let mut session = LinkSession::new(peer, causet::core::wire::PROTOCOL, LIMITS, false);
     let mut link = Link::new(RULES, 0);
     link.record_connection(generation, 0, 0);
     // A table comes first, so that the input can start with a heartbeat.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use causet::core::clock::Clock;
 use causet::core::clock::range_state::RangeState;
 use causet::core::id::writer::Generation;
+use causet::core::membership::view::MemberNotes;
 use causet::core::replica::ReplicaCheckpoint;
 use causet::core::replica::durability::persistence::DiskRoom;
 use causet::core::sharding::placement::SLOTS;
@@ -39,6 +40,7 @@ struct DiskImage {
     replay: StoreReplay,
     collected: Clock,
     checkpoint: Option<ReplicaCheckpoint>,
+    notes: MemberNotes,
     generation: Generation,
     /// Saves that have completed but are not yet durable, oldest first.
     unsynced: VecDeque<PersistBatch>,
@@ -107,6 +109,7 @@ impl Machine {
             replay: StoreReplay::default(),
             collected: Clock::default(),
             checkpoint: None,
+            notes: MemberNotes::default(),
             generation: Generation::UNKNOWN,
             unsynced: VecDeque::new(),
             in_flight: None,
@@ -136,6 +139,7 @@ impl Machine {
             directory_id: String::new(),
             generation: image.generation,
             checkpoint: image.checkpoint.clone(),
+            notes: image.notes.clone(),
             versions,
         }
     }
@@ -168,6 +172,7 @@ impl Machine {
             copy.replay = image.replay.store().writes().collect();
             copy.collected = image.collected.clone();
             copy.checkpoint.clone_from(&image.checkpoint);
+            copy.notes.clone_from(&image.notes);
             copy.generation = image.generation;
         }
         snapshot
@@ -278,6 +283,14 @@ impl Disk for SimulatedDisk {
                 }
             }
         })
+    }
+
+    fn store_notes(&self, notes: MemberNotes) {
+        let mut image = self.image.borrow_mut();
+        let is_lost = matches!(image.state, DiskState::Failing | DiskState::Lying);
+        if image.process_number == self.process_number && !is_lost {
+            image.notes = notes;
+        }
     }
 
     fn is_full(&self) -> bool {

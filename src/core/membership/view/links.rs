@@ -32,6 +32,9 @@ impl Membership {
         if self.left || address == self.own_address {
             return Vec::new();
         }
+        if let Some(version) = status.and_then(|it| it.version) {
+            self.upgrade.record_link(address, version);
+        }
         let peer = self.peers.entry(address).or_default();
         let before = peer.contact();
         peer.set_link(status);
@@ -51,11 +54,16 @@ impl Membership {
     }
 
     /// Records the liveness report that the node at `address` has sent. The next tick evaluates it.
-    pub fn set_report(&mut self, address: Address, report: Arc<LivenessReport>) {
-        if !self.left && address != self.own_address {
-            self.peers.entry(address).or_default().set_report(report);
-            self.indirect_evidence_outdated = true;
+    /// Returns true if the report has changed what this node knows of the members' regions.
+    pub fn set_report(&mut self, address: Address, report: Arc<LivenessReport>) -> bool {
+        if self.left || address == self.own_address {
+            return false;
         }
+        let regions = report.regions.as_ref();
+        let has_news = regions.is_some_and(|it| self.regions.learn(address, it));
+        self.peers.entry(address).or_default().set_report(report);
+        self.indirect_evidence_outdated = true;
+        has_news
     }
 
     /// Returns this node's zone, or the zone that the peer at `address` has reported last.
@@ -64,13 +72,6 @@ impl Membership {
             return self.config.zone.as_ref();
         }
         self.peers.get(&address)?.zone.as_ref()
-    }
-
-    fn site_of(&self, address: Address) -> Option<&Zone> {
-        if address == self.own_address {
-            return self.config.site.as_ref();
-        }
-        self.peers.get(&address)?.site.as_ref()
     }
 
     /// Returns the information that request routing needs.
@@ -87,13 +88,9 @@ impl Membership {
         });
         let versions = self.known_peers();
         let versions = versions.filter_map(|(at, peer)| Some((at, peer.link()?.version?)));
-        let members = || {
-            self.cluster
-                .members()
-                .chain(self.cluster.away_members())
-                .map(Member::address)
-        };
-        let sites = members().filter_map(|it| Some((it, self.site_of(it)?.clone())));
+        let members = || self.members_and_away();
+        let sites = members().filter_map(|it| Some((it, self.region_of(it)??)));
+        let without_port = members().filter(|it| self.region_of(*it) == Some(None));
         let zones = members().filter_map(|it| Some((it, self.zone_of(it)?.clone())));
         let away = self.cluster.away_members().map(Member::address);
         let away = away.filter(|it| !view.contains(it)).map(|it| (it, 0));
@@ -109,6 +106,7 @@ impl Membership {
             versions: versions.collect_map(),
             zones: zones.collect_map(),
             sites: sites.collect_map(),
+            without_port: without_port.collect(),
         }
     }
 
@@ -136,7 +134,7 @@ impl Membership {
         };
         let report = LivenessReport {
             zone: self.config.zone.clone(),
-            site: None,
+            regions: Some(self.region_report().into()),
             heard: members(|peer| peer.contact().is_heard()),
             down: members(PeerRecord::is_lost),
         };

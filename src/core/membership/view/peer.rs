@@ -71,7 +71,6 @@ pub(super) struct PeerRecord {
     pub(super) generation: Generation,
     /// The zone that the peer named in its last liveness report.
     pub(super) zone: Option<Zone>,
-    pub(super) site: Option<Zone>,
     /// The status of this node's link to the peer. `None` before the link's first message, and
     /// after the link has stopped.
     link: Option<LinkStatus>,
@@ -122,13 +121,12 @@ impl PeerRecord {
     }
 
     /// Resets the record to that of a stranger, a node that is not a member. Keeps the link status,
-    /// the liveness report, the zone and the site, because the link would not deliver them again.
+    /// the liveness report and the zone, because the link would not deliver them again.
     pub(super) fn make_stranger(&mut self) {
         *self = Self {
             link: self.link,
             report: self.report.take(),
             zone: self.zone.take(),
-            site: self.site.take(),
             ..Self::default()
         };
     }
@@ -180,7 +178,6 @@ impl PeerRecord {
         // A report proves that a link exists, even if the link's first status is still to come.
         self.link.get_or_insert_default();
         self.zone.clone_from(&report.zone);
-        self.site.clone_from(&report.site);
         self.report = Some(report);
     }
 
