@@ -40,10 +40,42 @@ pub(super) fn await_well(program: &OsStr, node: &Replica) {
 
 /// Restarts a node with `program`, as the guide to upgrades prescribes.
 pub(super) fn replace_program(node: &mut Replica, program: &OsStr) {
+    restart_caught_up(node, program);
+    await_well(&current(), node);
+}
+
+/// Like [`replace_program`], for a node with a Redis port. Its cluster is not well while a region
+/// has nodes of both releases.
+pub(super) fn replace_redis_program(cluster: &mut Cluster, node: usize, program: &OsStr) {
+    restart_caught_up(&mut cluster[node], program);
+    cluster.await_connected();
+}
+
+fn restart_caught_up(node: &mut Replica, program: &OsStr) {
     node.stop();
     node.restart_as(program);
     http::await_status(node.endpoint(), "/ready?caught-up", 200);
-    await_well(&current(), node);
+}
+
+/// Returns the steps of an upgrade of `nodes` nodes, each as a node and its next program. All nodes
+/// but the last go forward and back, which the upgrade check still allows. Then all go forward.
+pub(super) fn forward_back_and_forward(nodes: usize) -> Vec<(usize, OsString)> {
+    let rounds = [
+        (nodes - 1, current()),
+        (nodes - 1, earlier()),
+        (nodes, current()),
+    ];
+    let steps =
+        |(count, program): (usize, OsString)| (0..count).map(move |it| (it, program.clone()));
+    rounds.into_iter().flat_map(steps).collect()
+}
+
+/// Waits until the upgrade check has passed at every node.
+#[track_caller]
+pub(super) fn await_finished_upgrade(cluster: &Cluster) {
+    for node in cluster.iter() {
+        node.await_gauge("causet_upgrade_finished", 1);
+    }
 }
 
 /// Waits until every node is at this level. A new cluster of the earlier release takes level 5 once

@@ -142,7 +142,6 @@ fn run_scenario(first: &OsStr, second: &OsStr) {
         cli(program, &scenario.cluster[node], &["reshard", shards]).expect_code(0);
         scenario.check();
     }
-    scenario.roll(1..2, second);
     scenario.roll(0..NODES, first);
     await_settled(&scenario.cluster, &scenario.contents);
 }

@@ -1,24 +1,28 @@
-//! Under the load of Redis sessions, a sharded cluster goes from the earlier release to this build,
-//! back and forward. Halfway, it serves all commands of that release.
+//! Under the load of Redis clients, a sharded cluster goes most of the way from the earlier release
+//! to this build, back, and forward. An upgraded node refuses commands while its region has a node
+//! of the earlier release, so the clients then go on to the next node, as behind a load balancer.
 //! `scripts/upgrade-check` runs these tests.
 
 use std::ffi::OsStr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::{io, thread};
 
-use super::earlier_release::{await_level, current, earlier, replace_program};
+use super::earlier_release::{
+    await_finished_upgrade, await_level, current, earlier, forward_back_and_forward,
+    replace_redis_program,
+};
 use super::reshard_data::reshard;
 use super::rolling_upgrade::{finish_verify, start_verify};
 use super::startup::start_with_early_restart;
-use crate::redis::{differential, sites};
+use crate::redis::differential;
 use crate::support::directories::format_of;
 use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::library_load::{Load, sessions};
 use crate::support::redis::{self, Client, Reply, encode, noise};
 use crate::support::waiting::{SetOnDrop, pause};
 use crate::support::{
-    Cluster, Credentials, Endpoint, ReplicaBuilder, TIMEOUT, eventually, limiters, slots, timeouts,
-    until,
+    Cluster, Credentials, Endpoint, Replica, ReplicaBuilder, TIMEOUT, eventually, http, limiters,
+    slots, timeouts, until,
 };
 
 const NODES: usize = 4;
@@ -28,15 +32,12 @@ const USERS: usize = 11;
 /// The commands that add to a count, and read it. At level 3, 0.7.0 has only the first two.
 const COUNTS: [(&str, &str); 4] = [
     ("INCR views", "GET views"),
-    ("HINCRBY global:hits page 1", "HGET global:hits page"),
-    (
-        "ZINCRBY global:ranking 1 page",
-        "ZSCORE global:ranking page",
-    ),
+    ("HINCRBY visits page 1", "HGET visits page"),
+    ("ZINCRBY ranking 1 page", "ZSCORE ranking page"),
     ("HINCRBY hits page 1", "HGET hits page"),
 ];
 
-/// A web server that stays at one node until that stops, and knows what each session must hold.
+/// A web server that stays at one node while that serves, and knows what each session must hold.
 struct Site {
     name: usize,
     endpoints: Vec<Endpoint>,
@@ -82,20 +83,23 @@ impl Site {
         }
     }
 
-    /// Only the stop of its node makes a command go to the next node.
+    /// Only the stop of its node, or a TRYAGAIN, makes a command go to the next node.
     fn send(&mut self, command: &[&[u8]]) -> Reply {
         let pipeline = [
             encode(&["CAUSET.AWAIT", &self.token, "15000"]),
             encode(command),
             encode(&["CAUSET.TOKEN"]),
         ];
-        let replies = eventually(TIMEOUT, "a node replies", || {
+        let replies = eventually(4 * TIMEOUT, "a node replies", || {
             let mut client = self
                 .client
                 .take()
                 .map_or_else(|| self.connect_to_next(), Ok)?;
             client.send(pipeline.concat())?;
             let replies = [client.receive()?, client.receive()?, client.receive()?];
+            if replies[1].code() == Some("TRYAGAIN") {
+                return Err(io::Error::other(replies[1].to_string()));
+            }
             self.client = Some(client);
             io::Result::Ok(replies)
         });
@@ -195,12 +199,8 @@ impl Traffic<'_> {
     }
 
     fn replace_program(&self, cluster: &mut Cluster, node: usize, program: &OsStr) {
-        replace_program(&mut cluster[node], program);
+        replace_redis_program(cluster, node, program);
         self.await_views(&format!("node {node} as {}", program.display()));
-    }
-
-    fn roll(&self, cluster: &mut Cluster, program: &OsStr) {
-        (0..NODES).for_each(|node| self.replace_program(cluster, node, program));
     }
 }
 
@@ -254,7 +254,6 @@ fn earlier_nodes(shards: &str, dir: Option<&TempDir>, in_sites: bool) -> Vec<Rep
         if in_sites {
             settings.extend([
                 ("redis-site", ["east", "west"][node / 2]),
-                ("redis-global", "redis/0/global:"),
                 ("redis-home", "east=redis/2/"),
             ]);
         }
@@ -267,6 +266,12 @@ fn formats(dir: &TempDir) -> [u32; NODES] {
     std::array::from_fn(|node| format_of(&path_in(dir, &node.to_string())))
 }
 
+fn await_format_7(dir: &TempDir) {
+    until(TIMEOUT, "all directories have format 7", || {
+        formats(dir) == [7; NODES]
+    });
+}
+
 /// In sites, the web servers also count their page views.
 fn upgrade_downgrade_and_upgrade(on_disk: bool, in_sites: bool) {
     let dir = on_disk.then(temp_dir);
@@ -276,12 +281,13 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, in_sites: bool) {
     await_level(&cluster, 5);
     let counts = if in_sites { COUNTS.len() } else { 0 };
     under_traffic(&mut cluster, counts, |cluster, traffic| {
-        for program in [current(), earlier(), current()] {
-            traffic.roll(cluster, &program);
-            await_level(cluster, 5);
+        for (node, program) in forward_back_and_forward(NODES) {
+            assert!(dir.iter().all(|it| formats(it) == [6; NODES]));
+            traffic.replace_program(cluster, node, &program);
         }
     });
-    assert!(dir.iter().all(|it| formats(it) == [6; NODES]));
+    await_finished_upgrade(&cluster);
+    dir.iter().for_each(await_format_7);
 }
 
 /// Asserts that every node serves commands that 0.7.0 refuses below level 5.
@@ -333,17 +339,17 @@ fn upgrade_from_level_3(in_sites: bool) {
             for node in 0..NODES {
                 traffic.replace_program(cluster, node, &current());
                 await_level(cluster, 5);
-                until(TIMEOUT, "all directories have format 6", || {
-                    formats(&dir) == [6; NODES]
-                });
-                assert_serves_level_5(cluster, in_sites);
+                if node < NODES - 1 {
+                    until(TIMEOUT, "all directories have format 6", || {
+                        formats(&dir) == [6; NODES]
+                    });
+                }
                 if in_sites {
                     traffic.counts.store(COUNTS.len(), SeqCst);
                 }
                 load.check(&format!("the upgrade of node {node}"));
             }
-            // The earlier release must read back a mixture of the writes of both levels.
-            traffic.replace_program(cluster, 0, &earlier());
+            await_format_7(&dir);
             assert_serves_level_5(cluster, in_sites);
             finish_verify(verify);
             load.finish(&sessions(cluster, &credentials));
@@ -402,7 +408,7 @@ fn two_sites_lose_no_count_and_no_login() {
 
 #[test]
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
-fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners() {
+fn an_earlier_node_replies_like_redis_while_one_shard_has_only_upgraded_owners() {
     slots::HEAVY.take_slot();
     let earlier = earlier();
     let node = |_| {
@@ -416,16 +422,9 @@ fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners
     await_level(&cluster, 5);
     let names = differential::commands_of(&cluster[1]);
     for owner in [0, 2] {
-        replace_program(&mut cluster[owner], &current());
+        replace_redis_program(&mut cluster, owner, &current());
     }
-    cluster.await_connected();
-    // Each of the two forwards half of its commands to the other release.
-    for node in [0, 1] {
-        differential::compare_at(&cluster[node], 2, &names);
-        // The comparison of RESET leaves a key behind.
-        Client::of(&cluster[node]).expect("FLUSHALL", "OK");
-        cluster.await_convergence(TIMEOUT);
-    }
+    differential::compare_at(&cluster[1], 2, &names);
 }
 
 #[test]
@@ -447,7 +446,7 @@ fn a_site_serves_beside_earlier_members_that_own_a_whole_shard() {
     let names = differential::commands_of(&cluster[1]);
     let mut site = Site::new(&cluster, 0);
     for owner in [0, 2] {
-        replace_program(&mut cluster[owner], &current());
+        replace_redis_program(&mut cluster, owner, &current());
         for view in 0..2 * USERS {
             site.client = None;
             site.serve(view);
@@ -455,29 +454,87 @@ fn a_site_serves_beside_earlier_members_that_own_a_whole_shard() {
     }
     cluster.await_connected();
     site.check_all_at_every_node();
-    assert_eq!(redis::await_home_among(&cluster, &[0, 2], "site"), 0);
+    redis::await_home_among(&cluster, &[0, 2], "site");
     Client::of(&cluster[2]).expect("FLUSHALL", "OK");
     differential::compare_at(&cluster[2], 2, &names);
 }
 
 #[test]
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
-fn a_site_of_both_releases_replies_like_redis_with_either_as_its_home() {
+fn a_region_never_has_two_homes_and_loses_no_acknowledged_write() {
     slots::HEAVY.take_slot();
-    let earlier = earlier();
-    let programs = [earlier, current()];
-    let mut cluster = redis::site_of(
-        programs
+    timeouts::use_defaults();
+    let dir = temp_dir();
+    let node = |index: usize| {
+        let data = path_in(&dir, &index.to_string());
+        redis::site_node("east", &[("data-dir", &data)]).program(&earlier())
+    };
+    let mut cluster = redis::site_of((0..NODES).map(node));
+    await_level(&cluster, 5);
+    let endpoints: Vec<_> = cluster.iter().map(redis::endpoint).collect();
+    let acknowledged = AtomicUsize::new(0);
+    let is_over = AtomicBool::new(false);
+    let mut numbers: Vec<i64> = thread::scope(|scope| {
+        let guard = SetOnDrop(&is_over);
+        let count = |endpoint| count_at(endpoint, &acknowledged, &is_over);
+        let clients: Vec<_> = endpoints
             .iter()
-            .map(|it| redis::site_node("east", &[]).program(it)),
-    );
-    for (home, other) in [(0, 1), (1, 0)] {
-        replace_program(&mut cluster[other], &programs[other]);
-        for protocol in [2, 3] {
-            assert_eq!(redis::await_home(&cluster), home);
-            differential::compare_relayed(&cluster, protocol);
+            .map(|it| scope.spawn(move || count(it)))
+            .collect();
+        for (node, program) in forward_back_and_forward(NODES) {
+            replace_redis_program(&mut cluster, node, &program);
+            if program == current() && node < NODES - 1 {
+                await_refusal(&cluster[node]);
+            }
+            let goal = acknowledged.load(SeqCst) + 50;
+            until(4 * TIMEOUT, "the region counts", || {
+                acknowledged.load(SeqCst) > goal
+            });
         }
+        drop(guard);
+        clients
+            .into_iter()
+            .flat_map(|it| it.join().unwrap())
+            .collect()
+    });
+
+    numbers.sort_unstable();
+    let repeated: Vec<_> = numbers.array_windows().filter(|[a, b]| a == b).collect();
+    assert!(repeated.is_empty(), "repeated numbers: {repeated:?}");
+    await_finished_upgrade(&cluster);
+    await_format_7(&dir);
+    for node in cluster.iter() {
+        http::await_status(node.endpoint(), "/ready?linked", 200);
+        assert!(Client::of(node).call("INCR n").number() > numbers.last().copied());
     }
+}
+
+/// Increments a counter at one node until `is_over`. Returns the numbers that it got.
+fn count_at(endpoint: &Endpoint, acknowledged: &AtomicUsize, is_over: &AtomicBool) -> Vec<i64> {
+    let mut numbers = Vec::new();
+    let mut client: Option<Client> = None;
+    while !is_over.load(SeqCst) {
+        match client.as_mut().map(|it| it.try_call(&["INCR", "n"])) {
+            Some(Ok(reply)) => {
+                numbers.extend(reply.number());
+                acknowledged.fetch_add(reply.number().is_some().into(), SeqCst);
+            }
+            _ => client = Client::open(endpoint, TIMEOUT).ok(),
+        }
+        pause();
+    }
+    numbers
+}
+
+/// Waits until an upgraded node says that it refuses data commands because of 0.7.0.
+#[track_caller]
+fn await_refusal(node: &Replica) {
+    eventually(TIMEOUT, "the node names 0.7.0", || {
+        let reply = Client::of(node).call("GET n");
+        assert_eq!(reply.code(), Some("TRYAGAIN"), "{reply}");
+        reply.to_string().contains("0.7.0").ok_or(reply)
+    });
+    node.fetch("/ready?linked").expect_status(503);
 }
 
 #[test]
@@ -485,7 +542,6 @@ fn a_site_of_both_releases_replies_like_redis_with_either_as_its_home() {
 fn transactions_and_scripts_run_through_an_upgrade_and_a_downgrade() {
     slots::HEAVY.take_slot();
     let earlier = earlier();
-    let current = current();
     let dir = temp_dir();
     let node = |index: usize| {
         redis::site_node(
@@ -500,26 +556,13 @@ fn transactions_and_scripts_run_through_an_upgrade_and_a_downgrade() {
     let mut cluster = redis::site_of((0..NODES).map(node));
     await_level(&cluster, 5);
     let endpoints: Vec<_> = cluster.iter().map(redis::endpoint).collect();
-    for (round, program) in [&current, &earlier, &current].into_iter().enumerate() {
-        let errors = limiters::during(&endpoints, round, || {
-            (0..NODES).for_each(|it| replace_program(&mut cluster[it], program));
-        });
-        assert_eq!(errors, [], "on the way to {}", program.display());
-    }
+    let mut errors = limiters::during(&endpoints, 0, || {
+        for (node, program) in forward_back_and_forward(NODES) {
+            replace_redis_program(&mut cluster, node, &program);
+        }
+    });
+    errors.retain(|it| !matches!(it.code(), Some("TRYAGAIN" | "EXECABORT")));
+    assert_eq!(errors, []);
     cluster.await_convergence(TIMEOUT);
     limiters::assert_ttls(&mut Client::of(&cluster[0]));
-}
-
-#[test]
-#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
-fn a_mixed_site_converges_after_a_script_of_200_000_writes_and_keeps_its_links() {
-    slots::HEAVY.take_slot();
-    timeouts::use_defaults();
-    let earlier = earlier();
-    let node = || redis::site_node("east", &[]);
-    let mut cluster = redis::site_of([node(), node().program(&earlier), node()]);
-    for home in [0, 1] {
-        sites::move_home_to(&mut cluster, home);
-        sites::long_scripts::converge_after_a_script(&cluster, 200_000);
-    }
 }

@@ -1,21 +1,14 @@
-//! A sharded cluster goes from an earlier release to this build, back, and forward again, under
-//! `causet verify` and clients of the Rust library. `scripts/upgrade-check` runs these tests.
+//! A sharded cluster goes most of the way from an earlier release to this build, back, and forward
+//! again, under `causet verify` and clients of the Rust library. `scripts/upgrade-check` runs these
+//! tests.
 
-use std::ffi::OsStr;
-
-use super::earlier_release::{await_level, current, earlier, replace_program};
+use super::earlier_release::{
+    await_finished_upgrade, await_level, earlier, forward_back_and_forward, replace_program,
+};
 use crate::support::library_load::{CLIENTS, Load, sessions};
 use crate::support::{
     Cluster, Credentials, Process, Replica, Signal, TIMEOUT, eventually, slots, timeouts,
 };
-
-/// Restarts the nodes in turn with `program`.
-fn roll(cluster: &mut Cluster, program: &OsStr, load: &mut Load) {
-    for node in 0..CLIENTS {
-        replace_program(&mut cluster[node], program);
-        load.check(&format!("node {node} as {}", program.display()));
-    }
-}
 
 pub(super) fn start_verify(cluster: &Cluster) -> Process {
     let urls: Vec<_> = cluster.iter().map(Replica::url).collect();
@@ -43,7 +36,7 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     slots::HEAVY.take_slot();
     // The restarts must fail no request with the timeouts that operators have.
     timeouts::use_defaults();
-    let [earlier, current] = [earlier(), current()];
+    let earlier = earlier();
     let credentials = Credentials::new();
     let builders = (0..CLIENTS).map(|node| {
         let data = credentials.path(&format!("data-{node}"));
@@ -60,9 +53,11 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     load.set_conditional_writes(false);
     let verify = start_verify(&cluster);
 
-    for program in [&current, &earlier, &current] {
-        roll(&mut cluster, program, &mut load);
+    for (node, program) in forward_back_and_forward(CLIENTS) {
+        replace_program(&mut cluster[node], &program);
+        load.check(&format!("node {node} as {}", program.display()));
     }
+    await_finished_upgrade(&cluster);
 
     finish_verify(verify);
     load.finish(&sessions(&cluster, &credentials));
