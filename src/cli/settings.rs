@@ -135,7 +135,6 @@ fn given(
 fn argument(setting: &'static Setting) -> Arg {
     let action = match setting.kind {
         SettingKind::Prefixes
-        | SettingKind::RedisPrefixes
         | SettingKind::RedisSessions
         | SettingKind::RedisGlobal
         | SettingKind::RedisHome
@@ -173,10 +172,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::View => "HOST:PORT,…",
         SettingKind::Listen => "IP",
         SettingKind::Origins => "ORIGIN,…",
-        SettingKind::Prefixes
-        | SettingKind::RedisPrefixes
-        | SettingKind::RedisSessions
-        | SettingKind::RedisGlobal => "PREFIX",
+        SettingKind::Prefixes | SettingKind::RedisSessions | SettingKind::RedisGlobal => "PREFIX",
         SettingKind::RedisHome => "SITE=PREFIX",
         SettingKind::RedisRoles => "NUMBER=ROLE",
         SettingKind::RedisAnnounce => "HOST[:PORT]",
@@ -186,7 +182,10 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::Directory | SettingKind::Credentials => "DIR",
         SettingKind::File(_) => "FILE",
         SettingKind::PlainHttp => "refuse|allow",
-        SettingKind::Zone | SettingKind::RedisSite | SettingKind::ClusterName => "NAME",
+        SettingKind::Zone
+        | SettingKind::RedisSite
+        | SettingKind::RedisGlobalSite
+        | SettingKind::ClusterName => "NAME",
         SettingKind::Sync => "always|interval|background|never",
         SettingKind::ShardCount => "SHARDS",
         SettingKind::Number(number) if number.unit == Unit::Bytes => "SIZE",

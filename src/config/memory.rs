@@ -30,7 +30,7 @@ impl Setting {
     }
 }
 
-/// The memory budgets, in bytes, for Lua scripts and pub/sub at a node with a Redis site.
+/// The memory budgets, in bytes, for Lua scripts and pub/sub at a node with a Redis port.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SiteMemory {
     /// The budget for all running scripts and their Lua states.
@@ -143,9 +143,8 @@ impl Settings {
     fn bytes_needed_outside_store(&self) -> u64 {
         /// The number of repair responses assumed to be in flight at once.
         const REPAIRS: u64 = 4;
-        let has_site = self.redis_port.is_some() && self.redis_site.is_some();
         BASELINE_BYTES
-            + u64::from(has_site) * self.site_memory().total() as u64
+            + u64::from(self.redis_port.is_some()) * self.site_memory().total() as u64
             + 4 * self.bytes("bodies-max-bytes")
             + self.bytes("buffer-max-bytes")
             + self.peer_count() * self.bytes("outbox-max-bytes")

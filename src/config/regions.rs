@@ -1,11 +1,12 @@
 //! The regions of a cluster and their nodes. Each node derives its address, view, zone and Redis
-//! site from this list.
+//! site from this list, and the region that serves the global keys.
 
 use std::net::{IpAddr, SocketAddr};
 
 use super::error::quoted;
-use super::{RawSetting, SettingSource, trim_value};
+use super::{RawSetting, SettingSource, SettingsError, parse_site, trim_value};
 use crate::core::id::{Address, Zone};
+use crate::prose::short_list;
 
 /// The port of a node that is listed without a port number.
 const DEFAULT_PORT: u16 = 8090;
@@ -92,14 +93,37 @@ impl Regions {
         if let Some(socket) = own.socket().filter(|it| it.ip().is_loopback()) {
             settings.push(("listen", socket.ip().to_string()));
         }
+        let raw = settings.iter().map(|(flag, text)| self.setting(flag, text));
+        Some(raw.collect())
+    }
+
+    /// Returns the default of `redis-global-site`, which is the first region.
+    pub fn default_global_site(&self) -> Option<RawSetting> {
+        let (first, _) = self.iter().next()?;
+        Some(self.setting("redis-global-site", &first.to_string()))
+    }
+
+    /// Checks that `given` is blank or names one of these regions.
+    ///
+    /// # Errors
+    /// Fails if the value is not the name of a listed region.
+    pub fn check_listed(&self, given: &RawSetting) -> Result<(), SettingsError> {
+        let names = || self.iter().map(|(name, _)| name);
+        match parse_site(given)? {
+            Some(site) if names().all(|it| *it != site) => {
+                let expected = format!("one of {}", short_list(names()));
+                Err(given.invalid(&given.text, "is not in [regions]", expected))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn setting(&self, flag: &'static str, text: &str) -> RawSetting {
         let source = SettingSource::File {
             name: "[regions]",
             line: self.line,
         };
-        let raw = settings
-            .iter()
-            .map(|(flag, text)| RawSetting::new(flag, source, text));
-        Some(raw.collect())
+        RawSetting::new(flag, source, text)
     }
 
     /// Returns the nodes whose host is `host_name`. If there are none, returns the nodes whose host

@@ -5,12 +5,13 @@
 //! manual page or completion script.
 
 /// The flag, without the leading dashes, and the environment variable of each removed setting.
-pub(crate) const REMOVED_SETTINGS: [(&str, &str); 5] = [
+pub(crate) const REMOVED_SETTINGS: [(&str, &str); 6] = [
     ("level", "CAUSET_LEVEL"),
     ("join-sessions-max", "CAUSET_JOIN_SESSIONS_MAX"),
     ("join-session-ms", "CAUSET_JOIN_SESSION_MS"),
     ("probe-period-ms", "CAUSET_PROBE_PERIOD_MS"),
     ("probe-rtt-ms", "CAUSET_PROBE_RTT_MS"),
+    ("redis-local", "CAUSET_REDIS_LOCAL"),
 ];
 
 /// A removed setting that the operator has given, named by its flag, its variable or its key in the

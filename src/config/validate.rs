@@ -194,18 +194,17 @@ impl Settings {
         if let Some(text) = find(given, "redis-db") {
             roles::apply(text, &mut settings)?;
         }
-        redis::raise_defaults(&mut settings, given);
+        redis::apply_defaults(&mut settings, given);
         check_rules(&settings, given)?;
         security::check_rules(&settings, given)?;
         Ok(settings)
     }
 
-    /// Returns the key prefixes that get special treatment: evictable, local, global, or assigned
-    /// to a Redis site.
+    /// Returns the key prefixes that get special treatment: evictable, global, or assigned to a
+    /// Redis site.
     pub fn key_roles(&self) -> KeyRoles {
         KeyRoles {
             evictable: self.evict.clone(),
-            local: self.redis_local.clone(),
             global: self.redis_global.clone(),
             assignments: self.redis_home.clone(),
         }
@@ -244,10 +243,10 @@ fn apply(
         SettingKind::RedisSentinelPort => {
             settings.redis_sentinel_port = redis::sentinel_port(given, settings)?;
         }
-        SettingKind::RedisPrefixes => settings.redis_local = redis::prefixes(given)?,
         SettingKind::RedisSessions => settings.redis_sessions = redis::sessions(given)?,
         SettingKind::RedisSite => settings.redis_site = redis::site(given)?,
-        SettingKind::RedisGlobal => settings.redis_global = redis::global(given, settings)?,
+        SettingKind::RedisGlobal => settings.redis_global = redis::global(given)?,
+        SettingKind::RedisGlobalSite => settings.redis_global_site = redis::site(given)?,
         SettingKind::RedisHome => settings.redis_home = redis::homes(given, settings)?,
         SettingKind::RedisAnnounce => settings.redis_announce = redis::announce(given, settings)?,
         SettingKind::Log => settings.log = parse_log(given)?,

@@ -64,7 +64,7 @@ function sites() {
   }));
   return tableCard({
     id: "redis-sites", title: "Sites", columns: ["Site", "Home", "Nodes"], rows,
-    empty: monitor.status ? "No node has --redis-site." : "Asking the cluster…",
+    empty: monitor.status ? "No node has a Redis port." : "Asking the cluster…",
   });
 }
 

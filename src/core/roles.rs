@@ -22,9 +22,6 @@ use crate::core::store::is_cache_entry;
 pub struct KeyRoles {
     /// The keys that a node may evict when its store is nearly full.
     pub evictable: KeyPrefixes,
-    /// The keys for which a node that belongs to no site may run lock-granting commands, such as
-    /// `SET NX`, against its own copy of the data.
-    pub local: KeyPrefixes,
     /// The keys whose Redis commands all run at a single node, whichever site the client is in.
     pub global: KeyPrefixes,
     /// The keys whose Redis commands run in one given site, wherever the client is. These keys do

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use super::finding::Finding;
 use super::gauges::Gauges;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
-use crate::core::id::Address;
+use crate::core::id::{Address, Zone};
 use crate::prose::{format_bytes, short_list};
 
 /// A setting that should be set on all nodes if it is set on any node.
@@ -38,8 +38,8 @@ const SHARED_SETTINGS: [SharedSetting; 4] = [
     },
     SharedSetting {
         name: "--redis-site (CAUSET_REDIS_SITE)",
-        is_set: |it| it.redis_port.map(|_| it.redis_site.is_some()),
-        risk: "Redis clients there get no locks, scripts or jobs",
+        is_set: |it| Some(*it.redis_site.as_ref()? != Zone::default_region().to_string()),
+        risk: "the nodes without it form a region of their own, which grants its own locks",
     },
 ];
 
@@ -48,6 +48,7 @@ pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
     warnings.extend(SHARED_SETTINGS.iter().filter_map(|it| lacking(cluster, it)));
     warnings.extend(differing_tokens(cluster));
     warnings.extend(differing_sites(cluster));
+    warnings.extend(differing_global_sites(cluster));
     warnings.extend(differing_redis_ports(cluster));
     warnings.extend(small_cache(cluster));
     warnings
@@ -153,6 +154,28 @@ fn differing_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
         "give the nodes behind one load balancer the same --redis-site; until then, a lock has a \
          holder in each site",
     ))
+}
+
+/// Warns if the nodes with global keys disagree on the site that serves those keys.
+fn differing_global_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let mut sites: BTreeMap<&str, Vec<Address>> = BTreeMap::new();
+    for replica in cluster.flagged(|it| !it.redis_global_prefixes.is_empty()) {
+        let site = replica.gauges.redis_global_site.as_deref();
+        sites
+            .entry(site.unwrap_or("none"))
+            .or_default()
+            .push(replica.address);
+    }
+    (sites.len() > 1).then(|| {
+        Finding::new(
+            format!(
+                "the nodes name different sites for the global keys ({})",
+                describe(&sites)
+            ),
+            "give all nodes with a Redis port the same --redis-global-site; until then, commands \
+             on global keys can fail, or a lock can have several holders",
+        )
+    })
 }
 
 /// Warns if the nodes of one site use different Redis ports. Skips a site in which nodes share a

@@ -25,7 +25,7 @@ const OVERRIDDEN_SETTINGS: [&str; 15] = [
     "redis-site",
     "redis-global",
     "redis-home",
-    "redis-local",
+    "redis-global-site",
     "evict",
     "socket-address",
     "view",
@@ -62,14 +62,14 @@ pub(crate) struct ClusterArgs {
     redis_port: Option<RawSetting>,
     #[arg(long, value_name = "PORT", value_parser = RawParser("redis-sentinel-port"), help = "Sentinel's port of the first replica, such as 26379; each further replica uses the next higher port [env: CAUSET_REDIS_SENTINEL_PORT] [default: off]")]
     redis_sentinel_port: Option<RawSetting>,
-    #[arg(long, value_name = "NAME,…", value_parser = RawParser("redis-site"), help = "Sites among which the replicas are divided, such as east,west; the Redis ports of a site behave like one Redis [env: CAUSET_REDIS_SITE] [default: none]")]
+    #[arg(long, value_name = "NAME,…", value_parser = RawParser("redis-site"), help = "Sites among which the replicas are divided, such as east,west; the Redis ports of a site behave like one Redis [env: CAUSET_REDIS_SITE] [default: one site, named default]")]
     redis_site: Vec<RawSetting>,
     #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-global"), help = "Prefix of the keys, such as redis/0/global:, whose commands run at one node for all sites; may be repeated [env: CAUSET_REDIS_GLOBAL] [default: none]")]
     redis_global: Vec<RawSetting>,
+    #[arg(long, value_name = "NAME", value_parser = RawParser("redis-global-site"), help = "Site that serves the global keys [env: CAUSET_REDIS_GLOBAL_SITE] [default: the first site]")]
+    redis_global_site: Option<RawSetting>,
     #[arg(long, value_name = "SITE=PREFIX", value_parser = RawParser("redis-home"), help = "Site and prefix of job queues, such as east=redis/2/; may be repeated [env: CAUSET_REDIS_HOME] [default: none]")]
     redis_home: Vec<RawSetting>,
-    #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-local"), help = "Prefix of the keys, such as redis/1/, that take SETNX and similar commands without a site; may be repeated [env: CAUSET_REDIS_LOCAL] [default: none]")]
-    redis_local: Vec<RawSetting>,
     #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-sessions"), help = "Prefix of the keys, such as redis/0/, that are evicted for room but merge like sessions; may be repeated [env: CAUSET_REDIS_SESSIONS] [default: none]")]
     redis_sessions: Vec<RawSetting>,
     #[arg(long, value_name = "FILTER", value_parser = RawParser("log"), help = "Log filter of the replicas; see `causet replica --help` [env: CAUSET_LOG]")]
@@ -93,7 +93,6 @@ impl ClusterArgs {
         let redis_global = RawSetting::joined(&self.redis_global);
         let redis_home = RawSetting::joined(&self.redis_home);
         let redis_sessions = RawSetting::joined(&self.redis_sessions);
-        let redis_local = RawSetting::joined(&self.redis_local);
         Self {
             evict: Vec::from_iter(variables.flag_or(evict.as_ref(), "evict", "CAUSET_EVICT")),
             redis_port: variables.flag_or(
@@ -126,11 +125,11 @@ impl ClusterArgs {
                 "redis-sessions",
                 "CAUSET_REDIS_SESSIONS",
             )),
-            redis_local: Vec::from_iter(variables.flag_or(
-                redis_local.as_ref(),
-                "redis-local",
-                "CAUSET_REDIS_LOCAL",
-            )),
+            redis_global_site: variables.flag_or(
+                self.redis_global_site.as_ref(),
+                "redis-global-site",
+                "CAUSET_REDIS_GLOBAL_SITE",
+            ),
             nodes: variables.flag_or(self.nodes.as_ref(), "nodes", "CAUSET_NODES"),
             shards: variables.flag_or(self.shards.as_ref(), "shards", "SHARD_COUNT"),
             base_port: variables.flag_or(self.base_port.as_ref(), "base-port", "CAUSET_BASE_PORT"),
@@ -226,9 +225,8 @@ pub(super) struct ClusterPlan {
     pub(super) redis_global: KeyPrefixes,
     /// The key prefixes whose Redis commands run in one particular site (`redis-home`).
     pub(super) redis_home: Assignments,
-    /// The key prefixes on which a replica without a site accepts conditional Redis commands, such
-    /// as `SET NX` (`redis-local`).
-    pub(super) redis_local: KeyPrefixes,
+    /// The site that serves the global keys; `None` without Redis ports.
+    pub(super) redis_global_site: Option<Zone>,
     /// The prefixes of the Redis keys that hold login sessions (`redis-sessions`).
     pub(super) redis_sessions: KeyPrefixes,
     /// Other flags that the user gave, which are passed unchanged to every replica.
@@ -319,7 +317,7 @@ impl ClusterPlan {
             sentinel_ports: Vec::new(),
             redis_global: KeyPrefixes::default(),
             redis_home: Assignments::default(),
-            redis_local: KeyPrefixes::default(),
+            redis_global_site: None,
             redis_sessions: KeyPrefixes::default(),
             log: args.log.as_ref().map(|raw| raw.text.clone()),
             log_format: LogFormat::Text,
@@ -337,9 +335,10 @@ impl ClusterPlan {
         plan.redis_global = settings.redis_global.clone();
         plan.redis_home = settings.redis_home.clone();
         plan.redis_sessions = settings.redis_sessions.clone();
-        plan.redis_local = settings.redis_local.clone();
         if let Some((raw, first)) = args.redis_port.as_ref().zip(settings.redis_port) {
             plan.redis_ports = redis_ports(raw, first, &args.ports()?)?;
+            let given = args.redis_global_site.as_ref();
+            plan.redis_global_site = Some(sites::global(given, &args.sites()?)?);
         }
         if let Some((raw, first)) = args
             .redis_sentinel_port
@@ -378,7 +377,7 @@ impl ClusterPlan {
                 passed: Vec::new(),
                 redis_global: KeyPrefixes::default(),
                 redis_home: Assignments::default(),
-                redis_local: KeyPrefixes::default(),
+                redis_global_site: None,
                 redis_sessions: KeyPrefixes::default(),
                 log: Some("error".to_owned()),
                 log_format: LogFormat::Text,
@@ -418,7 +417,6 @@ impl ClusterPlan {
         raw.extend(args.redis_sentinel_port.clone());
         raw.extend(args.redis_global.clone());
         raw.extend(args.redis_home.clone());
-        raw.extend(args.redis_local.clone());
         raw.extend(args.redis_sessions.clone());
         raw.extend(shards);
         raw.extend(

@@ -156,6 +156,7 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     // Remove the inherited variables, so that a flag with a blank value overrides them too.
     command.env_remove("CAUSET_REDIS_SITE");
     command.env_remove("CAUSET_REDIS_GLOBAL");
+    command.env_remove("CAUSET_REDIS_GLOBAL_SITE");
     command.env_remove("CAUSET_REDIS_HOME");
     if let Some(site) = index.and_then(|index| plan.redis_sites.get(index)) {
         command.args(["--redis-site", &site.to_string()]);
@@ -163,14 +164,14 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     for prefix in plan.redis_global.names() {
         command.args(["--redis-global", prefix]);
     }
+    if let Some(site) = &plan.redis_global_site {
+        command.args(["--redis-global-site", &site.to_string()]);
+    }
     for assignment in plan.redis_home.names() {
         command.args(["--redis-home", &assignment]);
     }
     for prefix in plan.redis_sessions.names() {
         command.args(["--redis-sessions", prefix]);
-    }
-    for prefix in plan.redis_local.names() {
-        command.args(["--redis-local", prefix]);
     }
     if let Some(parent) = &plan.data_dir {
         let name = plan::directory_name(index.unwrap_or_default());

@@ -2,6 +2,7 @@
 
 use crate::config::{RawSetting, SettingsError, parse_site};
 use crate::core::id::Zone;
+use crate::prose::short_list;
 
 /// The default number of replicas in each site, if there are several sites and `--nodes` is not
 /// given. The default is two, so that a site survives the loss of one replica.
@@ -20,6 +21,21 @@ pub(super) fn parse(raw: &RawSetting) -> Result<Vec<Zone>, SettingsError> {
         }
     }
     Ok(sites)
+}
+
+/// Returns the site that serves the global keys: the `given` one, or else the first of `sites`.
+/// Fails if no replica is in the given site.
+pub(super) fn global(given: Option<&RawSetting>, sites: &[Zone]) -> Result<Zone, SettingsError> {
+    let default = [Zone::default_region()];
+    let sites = if sites.is_empty() { &default } else { sites };
+    match given.zip(given.map(parse_site).transpose()?.flatten()) {
+        None => Ok(sites[0].clone()),
+        Some((_, site)) if sites.contains(&site) => Ok(site),
+        Some((raw, _)) => {
+            let expected = format!("one of {}", short_list(sites));
+            Err(raw.invalid(&raw.text, "is not in --redis-site", expected))
+        }
+    }
 }
 
 /// Returns the site of each of `nodes` replicas, or an empty list if there are no sites.
@@ -57,5 +73,19 @@ mod tests {
         }
         assert!(sites_of("a,A", 2).unwrap_err().contains("is repeated"));
         assert!(sites_of("a b", 2).unwrap_err().contains("not a site name"));
+    }
+
+    #[test]
+    fn the_first_site_serves_the_global_keys_unless_another_is_named() {
+        let raw = |flag, text| RawSetting::new(flag, SettingSource::Flag(flag), text);
+        let chosen = |given, sites| {
+            let sites = parse(&raw("redis-site", sites)).unwrap();
+            let site = global(Some(&raw("redis-global-site", given)), &sites);
+            site.map_or_else(|error| error.to_string(), |site| site.to_string())
+        };
+        assert_eq!(chosen("", ""), "default");
+        assert_eq!(chosen("", "west,east"), "west");
+        assert_eq!(chosen("East", "west,east"), "east");
+        assert!(chosen("north", "west,east").contains("is not in --redis-site"));
     }
 }

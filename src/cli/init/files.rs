@@ -15,6 +15,8 @@ pub(super) fn config(deployment: &Deployment) -> String {
         let nodes: Vec<_> = nodes.iter().map(|it| format!("\"{it}\"")).collect();
         format!("{} = [{}]", key(region), nodes.join(", "))
     }));
+    let first_region = deployment.regions.iter().next();
+    let global_site = first_region.map_or_default(|(region, _)| region.to_string());
     let queues = deployment.queues();
     let queues = lines(queues.map(|(region, number)| format!("{number} = \"queue:{region}\"")));
     format!(
@@ -28,6 +30,8 @@ redis-port = {redis_port}
 sync = "background"
 # A lock whose name begins with `global:` has one holder in all regions.
 redis-global = "redis/0/global:"
+# This region grants those locks.
+redis-global-site = "{global_site}"
 # The size of the store, like Redis' `maxmemory`. Every node holds every key.
 #store-max-bytes = "2gb"
 
@@ -56,32 +60,13 @@ fn key(region: &Zone) -> String {
 
 /// Returns the configuration of the load balancer in front of the `nodes` of one region.
 pub(super) fn haproxy(region: &Zone, nodes: &[Address], redis_port: u16) -> String {
-    let for_each = |line: &dyn Fn(usize, String, u16) -> String| {
-        let numbered = (1..).zip(nodes);
-        lines(
-            numbered.map(|(n, it)| line(n, format!("{}:{redis_port}", bracketed(*it)), it.port())),
-        )
-    };
-    let servers = for_each(&|n, address, port| {
-        format!("    server node{n} {address} port {port} on-marked-up shutdown-backup-sessions")
-    });
-    let records = for_each(&|n, _, _| {
+    let servers = lines((1..).zip(nodes).map(|(number, node)| {
+        let host = bracketed(*node);
         format!(
-            "    tcp-request content set-var(proc.last) int({n}) if {{ srv_is_up(node{n}) }} \
-             {{ nbsrv(linked) eq 1 }} || {{ srv_is_up(running/node{n}) }} {{ nbsrv(running) eq 1 }}"
+            "    server node{number} {host}:{redis_port} port {}",
+            node.port()
         )
-    });
-    let choices = for_each(&|n, _, _| {
-        format!(
-            "    use-server node{n}-alone if {{ nbsrv(linked) eq 0 }} {{ var(proc.last) -m int {n} }}"
-        )
-    });
-    let backups = for_each(&|n, address, _| {
-        format!("    server node{n}-alone {address} backup no-check track running/node{n}")
-    });
-    let linked =
-        for_each(&|n, address, _| format!("    server node{n} {address} track causet/node{n}"));
-    let running = for_each(&|n, address, port| format!("    server node{n} {address} port {port}"));
+    }));
     format!(
         r#"# The load balancer of {region}, for each machine with an application or a worker.
 # It passes TLS through. The variable REDIS_BIND gives it another address, which the nodes'
@@ -104,22 +89,10 @@ listen causet
     balance roundrobin
     # A connection that a stopping node refuses goes to another at once.
     option redispatch 1
-    # A node without a link would grant its own locks and miss logouts.
-    option httpchk GET /ready?caught-up&linked
+    # A node fails this check while it has no home to run its clients' commands.
+    option httpchk GET /ready?linked
     default-server check inter 250ms fall 2 rise 1 on-marked-down shutdown-sessions
 {servers}
-    # If no node has a link, all clients stay with the one that they have used last.
-{records}
-{choices}
-{backups}
-
-backend linked
-{linked}
-
-backend running
-    option httpchk GET /ready?caught-up
-    default-server check inter 250ms fall 2 rise 1
-{running}
 "#
     )
 }

@@ -137,6 +137,8 @@ impl GivenSettings {
         if let Some(regions) = &file.regions {
             let placement = self.placement(regions);
             self.add(placement.map_err(|it| source.error(it).to_string())?);
+            self.choose_global_site(regions)
+                .map_err(|it| it.to_string())?;
         }
         self.file = Some(source.path().to_owned());
         self.regions = file.regions;
@@ -150,11 +152,30 @@ impl GivenSettings {
             Some(given) => given.address(&given.text).map_err(|it| it.to_string())?,
             None => own_node::find(regions)?,
         };
-        let has_redis_port = self.find("redis-port").is_some_and(|it| it.port().is_ok());
-        regions.settings_of(own, has_redis_port).ok_or_else(|| {
-            let nodes = short_list(regions.nodes());
-            format!("SOCKET_ADDRESS is {own}, but [regions] lists only {nodes}")
-        })
+        regions
+            .settings_of(own, self.has_redis_port())
+            .ok_or_else(|| {
+                let nodes = short_list(regions.nodes());
+                format!("SOCKET_ADDRESS is {own}, but [regions] lists only {nodes}")
+            })
+    }
+
+    /// Checks that `[regions]` lists the region of the global keys. If the operator has named none,
+    /// chooses the table's first region.
+    fn choose_global_site(&mut self, regions: &Regions) -> Result<(), SettingsError> {
+        const FLAG: &str = "redis-global-site";
+        self.raw.retain(|it| it.flag != FLAG || !it.text.is_empty());
+        if let Some(given) = self.find(FLAG) {
+            return regions.check_listed(given);
+        }
+        if self.has_redis_port() {
+            self.raw.extend(regions.default_global_site());
+        }
+        Ok(())
+    }
+
+    fn has_redis_port(&self) -> bool {
+        self.find("redis-port").is_some_and(|it| it.port().is_ok())
     }
 
     /// Adds each of `settings` that has no value yet. If a setting already has a different value,

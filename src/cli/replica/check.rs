@@ -42,6 +42,7 @@ fn value_of(
             let path = field(&mut settings.security.clone()).clone();
             path.map(|it| it.display().to_string())
         }
+        SettingKind::RedisSite => settings.redis_site.as_ref().map(ToString::to_string),
         SettingKind::Number(number) if setting.flag != "wait-default-ms" => {
             Some(number.get(settings).to_string()).filter(|it| *it != setting.default_text())
         }

@@ -17,6 +17,16 @@ const TEST_PREFIX: &str = "CAUSET_TEST_";
 /// Settings that only have an effect with a data directory.
 const DISK_SETTINGS: [&str; 2] = ["sync", "sync-interval-ms"];
 
+/// Settings that only have an effect with a Redis port.
+const REDIS_SETTINGS: [&str; 6] = [
+    "redis-site",
+    "redis-db",
+    "redis-global",
+    "redis-global-site",
+    "redis-home",
+    "redis-announce",
+];
+
 /// Returns one line for each mistake.
 pub(super) fn all(
     settings: &Settings,
@@ -127,13 +137,11 @@ fn in_value(raw: &RawSetting) -> Option<String> {
 
 fn without_effect(settings: &Settings, given: &[RawSetting]) -> Vec<String> {
     let has_port = settings.redis_port.is_some();
-    let has_site = settings.redis_site.is_some();
     let describe = |raw: &RawSetting| {
         let condition = match raw.flag {
             _ if raw.text.is_empty() => return None,
             "plain-http" if settings.security.tls_cert_file.is_none() => "without --tls-cert-file",
-            "redis-local" | "redis-site" | "redis-db" if !has_port => "without --redis-port",
-            "redis-local" if has_site => "with --redis-site",
+            flag if REDIS_SETTINGS.contains(&flag) && !has_port => "without --redis-port",
             flag if DISK_SETTINGS.contains(&flag) && settings.storage.data_dir.is_none() => {
                 "without --data-dir"
             }

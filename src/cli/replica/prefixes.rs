@@ -4,7 +4,7 @@
 use crate::config::{RawSetting, Settings, matches_redis_keys};
 use crate::core::accounting::databases::REDIS_KEY_ROOT;
 
-const FLAGS: [&str; 4] = ["evict", "redis-sessions", "redis-local", "redis-global"];
+const FLAGS: [&str; 3] = ["evict", "redis-sessions", "redis-global"];
 
 /// Returns one warning for each key prefix in the settings that looks like a mistake.
 pub(super) fn warnings(settings: &Settings, given: &[RawSetting]) -> Vec<String> {
@@ -84,8 +84,8 @@ mod tests {
     use crate::config::{SettingSource, SettingsError};
 
     fn warnings_for(flags: &[(&'static str, &str)]) -> Result<String, SettingsError> {
-        let site = [("socket-address", "10.0.0.1:1"), ("redis-site", "east")];
-        let flags = site.iter().chain(flags);
+        let address = [("socket-address", "10.0.0.1:1")];
+        let flags = address.iter().chain(flags);
         let given: Vec<_> = flags
             .map(|(flag, text)| RawSetting::new(flag, SettingSource::Flag(flag), text))
             .collect();
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn a_prefix_without_a_database_gets_a_warning_or_an_error() {
         for prefix in ["redis/0:lock:", "redis/16/", "redis/01/"] {
-            for flag in ["evict", "redis-local", "redis-global"] {
+            for flag in ["evict", "redis-global"] {
                 let line = warnings_for(&[(flag, prefix)]).unwrap();
                 assert!(line.starts_with(&format!("--{flag} {prefix} matches no key")));
             }

@@ -33,7 +33,6 @@ impl Review {
         settings.warnings = warnings.iter().take(REPORTED_MAX).cloned().collect();
         // The following warnings stay out of the status report. Each condition may be intended, or
         // the status has its own check for it.
-        warnings.extend(siteless_port(settings));
         warnings.extend(placement::doubts(settings, given));
         warnings.extend(surplus_credentials(given));
         let mut notes = notes(settings, given);
@@ -84,23 +83,6 @@ fn fit_to_memory(settings: &mut Settings, memory: u64, given: &GivenSettings) ->
     (!lowered.is_empty()).then(|| {
         let lowered = lowered.join(", ");
         format!("limits fitted to {mebibytes} MiB of memory: {lowered}")
-    })
-}
-
-/// Returns a warning that lists the unavailable Redis commands, if the node has a Redis port but no
-/// `--redis-site`.
-fn siteless_port(settings: &Settings) -> Option<String> {
-    let exception = if settings.redis_local.is_empty() {
-        ""
-    } else {
-        " outside --redis-local"
-    };
-    (settings.redis_port.is_some() && settings.redis_site.is_none()).then(|| {
-        format!(
-            "without --redis-site, the Redis port rejects scripts, WATCH, publishing, job queues, \
-             and SET NX, SETNX and similar decisions{exception}; most frameworks need some of \
-             these, so add --redis-site NAME, with one name for each region"
-        )
     })
 }
 

@@ -1,4 +1,5 @@
-//! Parsing of `--redis-site`, `--redis-global`, `--redis-home` and `--redis-announce`.
+//! Parsing of `--redis-site`, `--redis-global`, `--redis-global-site`, `--redis-home` and
+//! `--redis-announce`.
 
 use super::*;
 
@@ -50,6 +51,7 @@ fn blank_values_are_unset() {
     for flag in [
         "--redis-site",
         "--redis-global",
+        "--redis-global-site",
         "--redis-home",
         "--redis-announce",
     ] {
@@ -58,16 +60,27 @@ fn blank_values_are_unset() {
 }
 
 #[test]
-fn global_prefixes_and_an_announced_address_need_a_site() {
-    for (name, text) in [
+fn a_redis_port_without_a_site_is_in_the_default_region_with_the_defaults_of_any_site() {
+    let flags = [
+        ADDRESS,
+        PORT,
         ("--redis-global", "redis/0/job:"),
-        ("--redis-home", "east=redis/2/"),
+        ("--redis-home", "default=redis/2/"),
+        ("--redis-db", "3=queue:default,4=global"),
+        ("--redis-sentinel-port", "26379"),
         ("CAUSET_REDIS_ANNOUNCE", "example.org"),
-    ] {
-        let error = refusal(&[PORT, (name, text)]);
-        let start = format!("{name} needs --redis-site: ");
-        assert!(error.starts_with(&start), "{error}");
-    }
+    ];
+    let named = [&flags[..], &[("--redis-site", "default")]].concat();
+    assert_eq!(validated(&flags).unwrap(), validated(&named).unwrap());
+    assert_eq!(validated(&[ADDRESS]).unwrap().redis_site, None);
+}
+
+#[test]
+fn the_site_of_the_global_keys_is_unknown_unless_it_is_named() {
+    let site = |flags: &[_]| validated(flags).unwrap().redis_global_site;
+    assert_eq!(site(&[ADDRESS, PORT, SITE]), None);
+    let named = site(&[ADDRESS, PORT, SITE, ("CAUSET_REDIS_GLOBAL_SITE", "West")]);
+    assert_eq!(named.unwrap().to_string(), "west");
 }
 
 #[test]
@@ -100,6 +113,7 @@ fn bad_values_are_quoted_with_their_fault() {
         assert!(error.starts_with(&start), "{error}");
     };
     assert_refused("--redis-site", "east,west", "is not a site name");
+    assert_refused("--redis-global-site", "a b", "is not a site name");
     assert_refused("--redis-global", "job:", "matches no key");
     assert_refused("--redis-global", "redis/0/job:*", "has a wildcard");
     assert_refused("--redis-announce", "0.0.0.0:6379", "names no machine");
@@ -156,5 +170,4 @@ fn a_bad_role_or_one_that_contradicts_a_flag_is_refused_with_its_cause() {
         let error = refusal(&[&[PORT, SITE, ("--redis-db", text)], &flags[..]].concat());
         assert!(error.contains(cause), "{text}: {error}");
     }
-    assert!(refusal(&[PORT, ("--redis-db", "2=queue:east")]).contains("redis-site"));
 }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use super::redis::require_site;
 use super::{RawSetting, trim_value};
 use crate::config::error::quoted;
 use crate::config::{Settings, SettingsError};
@@ -28,9 +27,6 @@ pub(super) fn apply(given: &RawSetting, settings: &mut Settings) -> Result<(), S
         let prefix = format!("{REDIS_KEY_ROOT}{database}/");
         if let Some(conflict) = conflict(&role, &prefix, settings) {
             return Err(given.invalid(text, conflict, "only one of the two settings"));
-        }
-        if matches!(role, Role::Global | Role::Queue(_)) && settings.redis_port.is_some() {
-            require_site(given, settings, "only the nodes of sites have homes")?;
         }
         match role {
             Role::Cache => add(&mut settings.evict, &prefix),

@@ -18,6 +18,13 @@ const EXPECTED_ZONE: &str = "a zone name of 1 to 63 letters, digits, `-`, `_` or
 #[serde(try_from = "String")]
 pub struct Zone(Arc<str>);
 
+impl Zone {
+    /// Returns the region of the nodes that have a Redis port, but were given no region.
+    pub fn default_region() -> Self {
+        Self("default".into())
+    }
+}
+
 impl FromStr for Zone {
     type Err = ParseIdError;
 

@@ -21,11 +21,9 @@ pub(crate) enum Usage {
     Count,
     /// Reads and then writes, and the reply depends on the value.
     Update,
-    /// Like `Replace`, but it can acquire an application's lock, as SET NX does. It therefore needs
-    /// `--redis-site`, or a key under `--redis-local`.
+    /// Like `Replace`, but it can acquire an application's lock, as SET NX does.
     LocalReplace,
-    /// Like `Update`, but it can acquire an application's lock, and so has the same requirements as
-    /// `LocalReplace`.
+    /// Like `Update`, but it can acquire an application's lock.
     LocalUpdate,
     /// Like `Update`, but adds to this writer's own running total, as in a PN-counter. It must run
     /// on a single node only for a key under `--redis-global`, or in a job queue.

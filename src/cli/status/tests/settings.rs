@@ -27,6 +27,35 @@ fn two_sites_in_one_zone_cause_a_warning() {
 }
 
 #[test]
+fn a_node_in_the_default_region_beside_named_regions_causes_a_warning() {
+    let text = warnings(|it| it.gauges.redis_site = Some("default".to_owned()));
+    assert!(
+        text.starts_with("--redis-site (CAUSET_REDIS_SITE) is missing at 10.0.0.2:1"),
+        "{text}"
+    );
+}
+
+#[test]
+fn different_sites_for_the_global_keys_cause_a_warning() {
+    let metrics = |site: &str| {
+        format!(
+            r#"causet_redis_global_prefix{{prefix="redis/2/"}} 1
+causet_redis_global_site{{site="{site}"}} 1"#
+        )
+    };
+    let warnings = |other| -> String {
+        let snapshot = cluster(&[&metrics("east"), &metrics(other)]);
+        let warnings = Diagnosis::of(&snapshot).warnings.into_iter();
+        warnings.map(|it| it.what).collect()
+    };
+    assert_eq!(warnings("east"), "");
+    assert_eq!(
+        warnings("west"),
+        "the nodes name different sites for the global keys (east at 10.0.0.1:1; west at 10.0.0.2:1)"
+    );
+}
+
+#[test]
 fn different_redis_ports_cause_a_warning_unless_the_nodes_share_a_machine() {
     let text = warnings(|it| it.gauges.redis_port = Some(6390));
     assert!(text.contains("6390 at 10.0.0.2:1"), "{text}");

@@ -40,7 +40,6 @@ pub(super) enum ClusterFacts {
     /// if the token lacks the grant `monitor`.
     Fit {
         store_limit: Option<u64>,
-        lacks_site: bool,
         evictable_prefixes: Vec<String>,
         /// The prefixes whose commands run at one node for all sites, as job queues require.
         queue_prefixes: Vec<String>,
@@ -254,7 +253,6 @@ fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<
     // are unknown too.
     let ClusterFacts::Fit {
         store_limit: Some(_),
-        lacks_site,
         evictable_prefixes,
         queue_prefixes,
     } = cluster
@@ -262,9 +260,6 @@ fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<
         return Vec::new();
     };
     let mut lines = Vec::new();
-    if *lacks_site {
-        lines.push("the cluster has no --redis-site, so it refuses scripts and locks".to_owned());
-    }
     for &number in &advice.evicting {
         lines.extend((!covers(evictable_prefixes, number)).then(|| {
             format!(

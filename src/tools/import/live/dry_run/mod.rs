@@ -77,7 +77,6 @@ async fn examine(target: &Target, keys: &KeySurvey) -> ClusterFacts {
     ClusterFacts::Fit {
         queue_prefixes: assigned.chain(gauges.redis_global_prefixes).collect(),
         store_limit,
-        lacks_site: gauges.redis_site.is_none(),
         evictable_prefixes: gauges.evictable_prefixes,
     }
 }
