@@ -26,7 +26,7 @@ services:
       CAUSET_REDIS_PORT: &redis-port ${CAUSET_REDIS_PORT:-}
       CAUSET_REDIS_SITE: &redis-site ${CAUSET_REDIS_SITE:-}
       CAUSET_REDIS_GLOBAL: &redis-global ${CAUSET_REDIS_GLOBAL:-}
-      CAUSET_REDIS_LOCAL: &redis-local ${CAUSET_REDIS_LOCAL:-}
+      CAUSET_REDIS_GLOBAL_SITE: &redis-global-site ${CAUSET_REDIS_GLOBAL_SITE:-}
     ports: ["127.0.0.1:8082:8090"]
     volumes: ["alice:/data"]
   bob:
@@ -40,7 +40,7 @@ services:
       CAUSET_REDIS_PORT: *redis-port
       CAUSET_REDIS_SITE: *redis-site
       CAUSET_REDIS_GLOBAL: *redis-global
-      CAUSET_REDIS_LOCAL: *redis-local
+      CAUSET_REDIS_GLOBAL_SITE: *redis-global-site
     ports: ["127.0.0.1:8083:8090"]
     volumes: ["bob:/data"]
   carol:
@@ -54,7 +54,7 @@ services:
       CAUSET_REDIS_PORT: *redis-port
       CAUSET_REDIS_SITE: *redis-site
       CAUSET_REDIS_GLOBAL: *redis-global
-      CAUSET_REDIS_LOCAL: *redis-local
+      CAUSET_REDIS_GLOBAL_SITE: *redis-global-site
     ports: ["127.0.0.1:8084:8090"]
     volumes: ["carol:/data"]
 

@@ -1,5 +1,5 @@
-# Like redis.yaml, but the three ports form one site, which behaves like one Redis, and database 1
-# is a cache, whose keys are evicted for room. Keep sessions, counters and locks in database 0.
+# Like redis.yaml, but the region is named main, and database 1 is a cache, whose keys are evicted
+# for room. Keep sessions, counters and locks in database 0.
 #
 #   docker compose -f compose.yaml -f deploy/compose/redis-cache.yaml up
 #

@@ -1,5 +1,5 @@
-# Like ../redis, but the pods form one site, which behaves like one Redis, and database 1 is a
-# cache, whose keys are evicted for room.
+# Like ../redis, but the region is named main, and database 1 is a cache, whose keys are evicted for
+# room.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

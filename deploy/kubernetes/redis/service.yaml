@@ -3,10 +3,6 @@ kind: Service
 metadata:
   name: causet-redis
 spec:
-  # Without a site, a pool reads its own writes only if all its connections lead to one node.
-  sessionAffinity: ClientIP
-  sessionAffinityConfig:
-    clientIP: {timeoutSeconds: 86400}
   selector:
     app.kubernetes.io/name: causet
   ports:
