@@ -2,7 +2,7 @@
 
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   redis-port  CPU time for a command at the Redis port, beside Redis and Valkey
-  sites       CPU time at a site's home and at a relaying node, beside a cluster without a site
+  sites       CPU time at a site's home and at a relaying node
   deployed    CPU time, memory, disk writes and capacity of a site on disk, beside Redis and Valkey
   scripting   CPU time of scripts and of a message to 100 subscribers, and waits for a long script, beside Redis and Valkey
   strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis and Valkey

@@ -1,10 +1,9 @@
-"""Measures a Redis command at a site's home and at a relaying node, beside a cluster without a site."""
+"""Measures a Redis command at a site's home and at a relaying node."""
 
 # mypy: allow-untyped-calls
 
 import contextlib
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -21,7 +20,7 @@ from .string_load import RANDOM, await_replicas, scaled
 from .string_servers import for_counting
 from .subjects import running_cluster
 
-NO_SITE, HOME, RELAY = "no site", AT_HOME, "a relaying node"
+HOME, RELAY = AT_HOME, "a relaying node"
 KEYS = 1_000
 ATTEMPTS = 3
 
@@ -89,7 +88,7 @@ class Subject:
 
     def entry(self) -> Servers:
         """The servers, with the address of the Redis port that takes the load."""
-        index = 0 if self.name == NO_SITE else self.await_home()
+        index = self.await_home()
         replica = self.cluster.replicas[index - 1 if self.name == RELAY else index]
         return Servers([f"127.0.0.1:{replica.environment['CAUSET_REDIS_PORT']}"], self.pids)
 
@@ -127,7 +126,6 @@ def running(name: str, cluster: Cluster) -> Iterator[Subject]:
     for replica in cluster.replicas:
         ports.append(free_port(ports))
         replica.environment |= {"CAUSET_LISTEN": "127.0.0.1", "CAUSET_REDIS_PORT": str(ports[-1])}
-        replica.environment |= {"CAUSET_REDIS_LOCAL": "redis/0/lock:"} if name == NO_SITE else {"CAUSET_REDIS_SITE": "east"}
     with running_cluster(cluster) as servers:
         await_highest_level(cluster)
         subject = Subject(name, cluster, servers.pids)
@@ -137,7 +135,7 @@ def running(name: str, cluster: Cluster) -> Iterator[Subject]:
 
 def measure_cpu(plan: Plan, rows: dict[str, Load]) -> Figures:
     with contextlib.ExitStack() as stack:
-        subjects = [stack.enter_context(running(it, Cluster(plan.causet))) for it in (NO_SITE, HOME, RELAY)]
+        subjects = [stack.enter_context(running(it, Cluster(plan.causet))) for it in (HOME, RELAY)]
         for title, load in rows.items():
             for subject in subjects:
                 subject.warm_up(load, plan.scale)
@@ -146,16 +144,12 @@ def measure_cpu(plan: Plan, rows: dict[str, Load]) -> Figures:
 
 
 def measure_instructions(plan: Plan, rows: dict[str, Load]) -> Figures:
-    """Timers add instructions while a round lasts. The subjects run at once, so that a slow period affects them alike."""
-    with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
-        subjects = [stack.enter_context(running(it, for_counting(plan.causet))) for it in (NO_SITE, HOME)]
-        instructions.control([pid for it in subjects for pid in it.pids], "--instr=on")
+    with running(HOME, for_counting(plan.causet)) as subject:
+        instructions.control(subject.pids, "--instr=on")
         for title, load in rows.items():
-            list(pool.map(partial(Subject.warm_up, load=load, scale=plan.scale), subjects))
-            count = partial(Subject.count_instructions, load=load, scale=plan.scale)
+            subject.warm_up(load, plan.scale)
             for _ in range(ROUNDS):
-                for subject, figure in zip(subjects, pool.map(count, subjects)):
-                    yield subject.name, title, figure
+                yield subject.name, title, subject.count_instructions(load, plan.scale)
 
 
 def measure(plan: Plan) -> Section:

@@ -13,13 +13,13 @@ use super::endpoint::Stream;
 use super::proxy::Proxy;
 use super::{Cluster, Endpoint, Replica, ReplicaBuilder, TIMEOUT, eventually, ports, timeouts};
 
-/// Database 1 is a cache, and database 2 takes the commands that each replica decides by itself.
-pub(crate) const DATABASES: &[(&str, &str)] = &[("evict", "redis/1/"), ("redis-local", "redis/2/")];
+/// Database 1 is a cache.
+pub(crate) const DATABASES: &[(&str, &str)] = &[("evict", "redis/1/")];
 
 /// The port tries to compress strings of this size or more.
 pub(crate) const COMPRESSED_MIN_BYTES: usize = 2_048;
 
-/// Prepares a node whose Redis port follows its HTTP port.
+/// Prepares a node whose Redis port follows its HTTP port. It is in the default region.
 pub(crate) fn node(settings: &[(&str, &str)]) -> ReplicaBuilder {
     node_at(Ipv4Addr::LOCALHOST, settings)
 }
@@ -33,13 +33,20 @@ pub(crate) fn node_at(ip: Ipv4Addr, settings: &[(&str, &str)]) -> ReplicaBuilder
         .settings(settings)
 }
 
-/// Starts four nodes in two shards. The even ones own `s0`.
+/// Gives each of `nodes` a region of its own, so that each runs its own clients' commands.
+pub(crate) fn in_own_regions(
+    nodes: impl IntoIterator<Item = ReplicaBuilder>,
+) -> Vec<ReplicaBuilder> {
+    let numbered = nodes.into_iter().enumerate();
+    numbered
+        .map(|(index, node)| node.settings(&[("redis-site", &format!("region{index}"))]))
+        .collect()
+}
+
+/// Starts four nodes in two shards and four regions. The even ones own `s0`.
 pub(crate) fn sharded(settings: &[(&str, &str)]) -> Cluster {
-    let cluster = Cluster::spawn(
-        (0..4)
-            .map(|_| node(settings).settings(&[("shard-count", "2")]))
-            .collect(),
-    );
+    let nodes = (0..4).map(|_| node(settings).settings(&[("shard-count", "2")]));
+    let cluster = Cluster::spawn(in_own_regions(nodes));
     cluster.await_connected();
     cluster
 }
@@ -123,7 +130,7 @@ pub(crate) fn endpoint(node: &Replica) -> Endpoint {
     endpoint
 }
 
-/// Two nodes with [`DATABASES`], and a link that can be cut.
+/// Two regions of one node each, with [`DATABASES`] and a link that can be cut.
 #[derive(Debug)]
 pub(crate) struct TwoSites {
     pub(crate) cluster: Cluster,
@@ -138,8 +145,13 @@ impl TwoSites {
 
     /// Starts the sites with the test's own [`timeouts`]. By default, no silence breaks their link.
     pub(crate) fn with_settings(settings: &[(&str, &str)]) -> Self {
-        let site = || node(DATABASES).settings(timeouts::QUICK_RECOVERY);
-        let (cluster, proxy) = Cluster::behind_proxy((0..2).map(|_| site().settings(settings)));
+        let site = |name| {
+            site_node(
+                name,
+                &[DATABASES, timeouts::QUICK_RECOVERY, settings].concat(),
+            )
+        };
+        let (cluster, proxy) = Cluster::behind_proxy(["east", "west"].map(site));
         Self { cluster, proxy }
     }
 

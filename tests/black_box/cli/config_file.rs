@@ -57,6 +57,33 @@ fn the_regions_give_the_view_the_zone_and_with_a_redis_port_the_site() {
 }
 
 #[test]
+fn the_first_region_serves_the_global_keys_unless_another_listed_one_is_named() {
+    for (flags, expected) in [
+        (&[][..], r#"redis-global-site = "east"  # line 5"#),
+        (
+            &["--redis-global-site="],
+            r#"redis-global-site = "east"  # line 5"#,
+        ),
+        (
+            &["--redis-global-site=west"],
+            r#"redis-global-site = "west"  # --redis-global-site"#,
+        ),
+    ] {
+        let output = check(FILE, flags, &[EAST_1]).expect_code(0).stdout;
+        assert_has(&output, &[expected]);
+        assert!(!output.contains("overrides"), "{output}");
+    }
+    let output = check(FILE, &["--redis-global-site=north"], &[EAST_1]).expect_code(2);
+    assert_has(
+        &output.stderr,
+        &[
+            r#"--redis-global-site: "north" is not in [regions]"#,
+            "east and west",
+        ],
+    );
+}
+
+#[test]
 fn a_flag_overrides_a_variable_which_overrides_the_file() {
     let variables = [EAST_1, ("CAUSET_CLUSTER_NAME", "b"), ("CAUSET_ZONE", "b")];
     let expected = [

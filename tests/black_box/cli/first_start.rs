@@ -61,25 +61,16 @@ fn a_local_cluster_refuses_more_sites_than_nodes_and_a_bad_size() {
     for (flags, cause) in [
         ("--nodes 2 --redis-site a,b,c", "names 3 sites"),
         ("--redis-site a --redis-site a", "is repeated"),
+        (
+            "--redis-port 6379 --redis-site a,b --redis-global-site c",
+            "is not in --redis-site",
+        ),
         ("--store-max-bytes 2gigs", "is not a size"),
     ] {
         let mut command = causet(&["cluster", "--base-port", &ports::take().to_string()]);
         command.args(flags.split(' '));
         let output = run(command).expect_code(2);
         assert!(output.stderr.contains(cause), "{output:?}");
-    }
-}
-
-#[test]
-fn a_redis_port_without_a_site_warns_of_what_it_refuses() {
-    let warning = "without --redis-site, the Redis port rejects scripts";
-    for (node, warns) in [
-        (redis::node(&[]), true),
-        (redis::site_node("east", &[]), false),
-    ] {
-        let mut node = node.start();
-        node.stop();
-        assert_eq!(node.log().contains(warning), warns, "{}", node.log());
     }
 }
 

@@ -32,6 +32,10 @@ fn its_files_are_valid_and_its_secrets_are_private_and_not_printed() {
     let check = "replica --check --config causet.toml --socket-address [fd00::2]:8090";
     let settings = run_in(&dir, check).expect_code(0).stdout;
     assert!(settings.contains(r#"redis-site = "west.eu""#), "{settings}");
+    assert!(
+        settings.contains(r#"redis-global-site = "east""#),
+        "{settings}"
+    );
     assert!(settings.contains("1=cache,2=queue:east,3=queue:west.eu"));
 }
 

@@ -10,12 +10,13 @@ use crate::support::files::{path_in, temp_dir};
 use crate::support::{Replica, Request, causet, ports, run};
 
 /// The flag and the variable of each removed setting.
-const REMOVED: [(&str, &str); 5] = [
+const REMOVED: [(&str, &str); 6] = [
     ("level", "CAUSET_LEVEL"),
     ("join-sessions-max", "CAUSET_JOIN_SESSIONS_MAX"),
     ("join-session-ms", "CAUSET_JOIN_SESSION_MS"),
     ("probe-period-ms", "CAUSET_PROBE_PERIOD_MS"),
     ("probe-rtt-ms", "CAUSET_PROBE_RTT_MS"),
+    ("redis-local", "CAUSET_REDIS_LOCAL"),
 ];
 
 /// Returns `causet` with an address, so that it would run a node by default.

@@ -257,9 +257,18 @@ fn earlier_nodes(shards: &str, dir: Option<&TempDir>, in_sites: bool) -> Vec<Rep
                 ("redis-home", "east=redis/2/"),
             ]);
         }
-        redis::node(&settings).program(&earlier())
+        // The earlier release would refuse this setting as a flag.
+        let global_site = in_sites.then_some(("CAUSET_REDIS_GLOBAL_SITE", "east"));
+        redis::node(&settings)
+            .variables(global_site.as_slice())
+            .program(&earlier())
     };
-    (0..NODES).map(builder).collect()
+    let nodes = (0..NODES).map(builder);
+    if in_sites {
+        nodes.collect()
+    } else {
+        redis::in_own_regions(nodes)
+    }
 }
 
 fn formats(dir: &TempDir) -> [u32; NODES] {
@@ -416,7 +425,7 @@ fn an_earlier_node_replies_like_redis_while_one_shard_has_only_upgraded_owners()
             .settings(&[("shard-count", "2")])
             .program(&earlier)
     };
-    let mut cluster = Cluster::spawn((0..NODES).map(node).collect());
+    let mut cluster = Cluster::spawn(redis::in_own_regions((0..NODES).map(node)));
     cluster.await_connected();
     cluster.await_watermarks();
     await_level(&cluster, 5);

@@ -246,6 +246,7 @@ fn format_6_opens_with_its_shares_and_a_returning_replica_restores_no_count() {
     let dir = temp_dir();
     let cluster = start_as(|| redis::node(&[]), FORMAT_6, &dir, 3);
     cluster.await_convergence(TIMEOUT);
+    redis::await_home(&cluster);
     for replica in cluster.iter() {
         Client::of(replica).expect_all(&[
             ("HGETALL hash", "[based 106 fraction 0.3 plain 6 reset 7]"),
@@ -282,6 +283,7 @@ fn format_5_opens_with_its_strings_and_a_returning_replica_restores_nothing() {
         let dir = temp_dir();
         let cluster = start_as(|| redis::node(&[]), FORMAT_5, &dir, count);
         cluster.await_convergence(TIMEOUT);
+        redis::await_home(&cluster);
         assert_has_keys(FORMAT_5, &cluster);
         for replica in cluster.iter() {
             assert_has_redis_keys(replica);

@@ -68,9 +68,7 @@ const WITHOUT_KEYS: &str = "HELLO 2; SELECT 0; PING; ECHO x; CLIENT ID; TIME; IN
 const FOR_OPERATORS: &str = "SLOWLOG GET; CLIENT LIST; CLIENT INFO; CLIENT KILL TYPE normal";
 
 fn secured(credentials: &Credentials) -> Replica {
-    redis::node(&credentials.settings())
-        .settings(&[("redis-local", "*")])
-        .start()
+    redis::node(&credentials.settings()).start()
 }
 
 /// Starts a site in which node 1 has `credentials`, and relays to a home with other tokens.

@@ -118,8 +118,9 @@ fn bytes_survive_a_push_between_zones_a_restart_from_disk_and_a_repair() {
     slots::HEAVY.take_slot();
     let dir = temp_dir();
     let mut cluster = Cluster::spawn(vec![
-        redis::node(DATABASES).settings(&[("zone", "east")]),
-        redis::node(DATABASES).settings(&[("zone", "west"), ("data-dir", &path_in(&dir, "data"))]),
+        redis::site_node("east", DATABASES).settings(&[("zone", "east")]),
+        redis::site_node("west", DATABASES)
+            .settings(&[("zone", "west"), ("data-dir", &path_in(&dir, "data"))]),
     ]);
     cluster.await_connected();
     let values = samples();

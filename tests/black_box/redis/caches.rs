@@ -78,7 +78,7 @@ mod long {
     fn full_caches_shrink_before_their_shards_unite() {
         slots::HEAVY.take_slot();
         let nodes = (0..12).map(|_| node("2000000").settings(&[("shard-count", "6")]));
-        let cluster = Cluster::spawn(nodes.collect());
+        let cluster = Cluster::spawn(redis::in_own_regions(nodes));
         cluster.await_connected();
         let mut sessions = Client::of(&cluster[0]);
         let mut cache = Client::of(&cluster[0]).select(1);

@@ -74,7 +74,9 @@ fn record(node: &Replica, seed: u64, keys: &[&str], depth: usize) -> Vec<Operati
 fn distant_shards() -> (Cluster, Proxy) {
     slots::HEAVY.take_slot();
     let settings = [("shard-count", "2"), ("inline-connections", "1")];
-    let (cluster, proxy) = Cluster::behind_proxy((0..4).map(|_| redis::node(&settings)));
+    let (cluster, proxy) = Cluster::behind_proxy(redis::in_own_regions(
+        (0..4).map(|_| redis::node(&settings)),
+    ));
     proxy.delay(Duration::from_millis(4));
     (cluster, proxy)
 }
@@ -142,7 +144,7 @@ fn a_node_skips_a_cause_that_only_a_lost_site_has_and_shows_it_once_that_site_is
     timeouts::detect_silence();
     let nodes = (0..4)
         .map(|_| redis::node(DATABASES).settings(&[("shard-count", "2"), ("settle-ms", "5000")]));
-    let (cluster, proxy) = Cluster::behind_proxy(nodes);
+    let (cluster, proxy) = Cluster::behind_proxy(redis::in_own_regions(nodes));
     let [cause, counter] = ["cause", "counter"].map(|stem| name_in(&cluster[0], "s0", stem));
     let effect = name_in(&cluster[0], "s1", "effect");
     proxy.cut_off(&[&cluster[2]]);
@@ -237,7 +239,7 @@ fn the_metadata_forgets_writes_that_all_owners_have() {
 #[test]
 fn the_clients_of_one_node_see_no_part_of_each_others_commands() {
     slots::HEAVY.take_slot();
-    let cluster = redis::sharded(&[("redis-local", "redis/"), ("inline-connections", "2")]);
+    let cluster = redis::sharded(&[("inline-connections", "2")]);
     let wins: i64 = thread::scope(|scope| {
         let compete = || {
             let mut client = Client::of(&cluster[0]);

@@ -116,7 +116,7 @@ fn an_unread_pipeline_is_served_within_the_budget_and_refused_beyond_it() {
 #[test]
 fn a_slow_pipeline_or_transaction_sends_its_first_results_before_its_end() {
     let nodes = (0..4).map(|_| redis::node(&[("shard-count", "2")]));
-    let (cluster, proxy) = Cluster::behind_proxy(nodes);
+    let (cluster, proxy) = Cluster::behind_proxy(redis::in_own_regions(nodes));
     let key = name_in(&cluster[0], "s1", "k");
     proxy.delay(Duration::from_millis(100));
     // Either takes longer than the client's timeout.
@@ -133,7 +133,7 @@ fn a_slow_pipeline_or_transaction_sends_its_first_results_before_its_end() {
 #[test]
 fn a_planned_stop_answers_whole_pipelines_and_runs_no_other() {
     slots::HEAVY.take_slot();
-    let mut cluster = Cluster::spawn(vec![redis::node(&[]), redis::node(&[])]);
+    let mut cluster = Cluster::spawn(redis::in_own_regions([redis::node(&[]), redis::node(&[])]));
     cluster.await_connected();
     let count = |key: usize| {
         let mut client = Client::of(&cluster[0]);

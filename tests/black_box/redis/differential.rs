@@ -39,7 +39,7 @@ const STATEFUL_COMMANDS: [&str; 7] = [
 ];
 
 /// The settings of the nodes under comparison.
-pub(crate) const SETTINGS: &[(&str, &str)] = &[("redis-local", "redis/"), ("evict", "redis/1/")];
+pub(crate) const SETTINGS: &[(&str, &str)] = &[("evict", "redis/1/")];
 
 struct Pair {
     _server: RedisServer,

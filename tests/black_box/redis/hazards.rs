@@ -6,7 +6,8 @@ use crate::support::{Cluster, Replica, TIMEOUT, eventually};
 const ROLES: (&str, &str) = ("redis-db", "1=cache,2=queue:east,3=queue:west,4=global");
 
 fn two_sites() -> Cluster {
-    let nodes = ["east", "west"].map(|site| redis::site_node(site, &[ROLES]));
+    let nodes = ["east", "west"]
+        .map(|site| redis::site_node(site, &[ROLES, ("redis-global-site", "east")]));
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
     cluster

@@ -39,7 +39,7 @@ fn in_both_forms(check: fn(&Cluster, Forms)) {
     slots::HEAVY.take_slot();
     for forms in [Forms::Old, Forms::Current] {
         println!("{forms:?} forms");
-        check(&redis::sharded(&[("redis-local", "redis/")]), forms);
+        check(&redis::sharded(&[]), forms);
     }
 }
 

@@ -14,23 +14,11 @@ use crate::support::{
 fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
     let node = redis::node(DATABASES).start();
     let mut client = Client::of(&node);
-    client.expect("EVAL x 0", "-UNSUPPORTED EVAL: scripts");
-    for command in [
-        "SET k v NX PX 900",
-        "SET k v get",
-        "SETNX k v",
-        "GETSET k v",
-        "GETDEL k",
-    ] {
-        assert!(
-            client
-                .call(command)
-                .to_string()
-                .ends_with("--redis-local redis/0/"),
-            "{command}"
-        );
-    }
-    for command in ["WATCH k", "LPOP k", "PFADD k a", "no\r\nsuch", "SETNX k v"] {
+    client.expect(
+        "FCALL f 0",
+        "-UNSUPPORTED FCALL: causet stores no functions",
+    );
+    for command in ["DUMP k", "LPOP k", "PFADD k a", "no\r\nsuch"] {
         client.expect("MULTI", "OK");
         client.expect("SET k v", "QUEUED");
         client.expect(command, "-UNSUPPORTED");
@@ -42,7 +30,7 @@ fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
 
     let status = node.cli(&["status"]).expect_code(0).stdout;
     assert!(
-        status.contains("(CONFIG, EVAL, GETDEL, ") && status.contains("REDIS"),
+        status.contains("(CONFIG, DUMP, FCALL, ") && status.contains("REDIS"),
         "{status}"
     );
     assert!(
@@ -52,7 +40,7 @@ fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
     assert_eq!(
         node.metrics()
             .value(r#"causet_redis_errors_total{code="UNSUPPORTED"}"#),
-        Some(12.0)
+        Some(6.0)
     );
     for unused in [
         r#"commands_total{command="TTL"}"#,
@@ -81,8 +69,8 @@ fn bad_settings_name_their_cause_and_a_blank_port_is_off() {
             &format!("--redis-port={}", address.port()),
             "is the port for HTTP",
         ),
-        ("--redis-local=cache:", "such as redis/1/"),
-        ("--redis-local=redis/1/*", "has a wildcard"),
+        ("--redis-global=cache:", "such as redis/1/"),
+        ("--redis-global=redis/1/*", "has a wildcard"),
     ] {
         let mut command = causet(&["replica", "--socket-address", &address.to_string()]);
         command.arg(flag);
@@ -100,7 +88,7 @@ fn bad_settings_name_their_cause_and_a_blank_port_is_off() {
 #[test]
 fn a_prefix_without_its_slash_or_without_a_port_gets_a_warning() {
     let mut node = Replica::builder()
-        .settings(&[("evict", "redis/1"), ("redis-local", "redis/1/")])
+        .settings(&[("evict", "redis/1"), ("redis-global", "redis/1/")])
         .start();
     node.stop();
     let log = node.log();
@@ -108,9 +96,9 @@ fn a_prefix_without_its_slash_or_without_a_port_gets_a_warning() {
         log.contains("--evict redis/1 also covers the databases 10 to 15"),
         "{log}"
     );
-    assert!(!log.contains("--redis-local redis/1"), "{log}");
+    assert!(!log.contains("--redis-global redis/1"), "{log}");
     assert!(
-        log.contains("--redis-local has no effect without --redis-port"),
+        log.contains("--redis-global has no effect without --redis-port"),
         "{log}"
     );
 }
@@ -119,7 +107,7 @@ fn a_prefix_without_its_slash_or_without_a_port_gets_a_warning() {
 fn a_local_cluster_has_consecutive_redis_ports() {
     let first = ports::take_range(4).start;
     let flags = format!(
-        "cluster --nodes 2 --base-port {first} --redis-port {} --redis-local redis/0/",
+        "cluster --nodes 2 --base-port {first} --redis-port {}",
         first + 2
     );
     let cluster = Process::spawn(causet(&flags.split(' ').collect::<Vec<_>>()));
@@ -143,7 +131,7 @@ fn an_answered_pipeline_is_on_the_disks_of_the_requested_replicas() {
             ("replicas", "2"),
         ])
     };
-    let mut cluster = Cluster::spawn(vec![node("a"), node("b")]);
+    let mut cluster = Cluster::spawn(redis::in_own_regions([node("a"), node("b")]));
     cluster.await_connected();
     let mut client = Client::of(&cluster[0]);
     client

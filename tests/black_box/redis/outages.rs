@@ -33,7 +33,7 @@ fn outlast_short_lived_keys(node: &Replica) {
 fn a_node_that_starts_empty_frees_its_expired_keys() {
     timeouts::use_defaults();
     let node = || redis::node(SMALL).settings(&[("startup-grace-ms", "1000")]);
-    let mut cluster = Cluster::spawn(vec![node(), node()]);
+    let mut cluster = Cluster::spawn(redis::in_own_regions([node(), node()]));
     cluster.await_connected();
     cluster.stop_all();
     cluster[0].restart();
@@ -90,7 +90,8 @@ mod long {
                 ("startup-grace-ms", "1000"),
             ])
         };
-        let mut cluster = Cluster::spawn(vec![clock.attach(node("a")), node("b")]);
+        let mut cluster =
+            Cluster::spawn(redis::in_own_regions([clock.attach(node("a")), node("b")]));
         cluster.await_connected();
         Client::of(&cluster[0]).run_all(["SETEX login 3600 ada", "INCR n", "EXPIRE n 3600"]);
         cluster.await_convergence(TIMEOUT);

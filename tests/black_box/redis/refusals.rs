@@ -52,7 +52,7 @@ fn the_status_names_a_probe_only_if_it_has_spoiled_a_transaction() {
     let node = redis::node(&[]).start();
     Client::of(&node).expect_all(&[
         ("LATENCY LATEST", "-UNSUPPORTED"),
-        ("PUBSUB NUMSUB room", "-UNSUPPORTED"),
+        ("PUBSUB SHARDNUMSUB room", "-UNSUPPORTED"),
         ("MULTI", "OK"),
         ("OBJECT ENCODING k", "-UNSUPPORTED"),
         ("EXEC", "-EXECABORT"),

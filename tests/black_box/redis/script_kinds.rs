@@ -228,7 +228,12 @@ fn a_cursor_survives_the_conversions_of_lua() {
 #[test]
 fn a_script_without_keys_runs_at_the_global_home_if_its_database_is_global() {
     for prefix in ["redis/3/", "redis/"] {
-        let nodes = ["east", "west"].map(|it| redis::site_node(it, &[("redis-global", prefix)]));
+        let nodes = ["east", "west"].map(|it| {
+            redis::site_node(
+                it,
+                &[("redis-global", prefix), ("redis-global-site", "east")],
+            )
+        });
         let cluster = Cluster::spawn(nodes.into());
         cluster.await_connected();
         await_home_among(&cluster, &[0, 1], "global");
@@ -261,7 +266,7 @@ mod long {
     fn a_range_in_another_shard_follows_the_limit_of_the_node_that_reads_it() {
         let nodes = ["50331648", "33554432", "33554432", "33554432"]
             .map(|limit| redis::node(&[("shard-count", "2"), ("bodies-max-bytes", limit)]));
-        let cluster = Cluster::spawn(nodes.into());
+        let cluster = Cluster::spawn(redis::in_own_regions(nodes));
         cluster.await_connected();
         let [mut large, mut small] = [0, 1].map(|it| Client::of(&cluster[it]).select(2));
         for shard in ["s0", "s1"] {

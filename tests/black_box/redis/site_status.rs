@@ -12,7 +12,11 @@ use crate::support::{
 };
 
 fn node(site: &str) -> ReplicaBuilder {
-    redis::node(&[("redis-site", site), ("redis-global", "redis/2/")])
+    redis::node(&[
+        ("redis-site", site),
+        ("redis-global", "redis/2/"),
+        ("redis-global-site", "east"),
+    ])
 }
 
 /// Returns the home of an entry of `redis-homes`, if exactly `nodes` agree on one of themselves.

@@ -18,7 +18,10 @@ mod sentinel;
 use crate::support::redis::{Client, TwoSites, await_home, await_home_among, site_node};
 use crate::support::{Cluster, Replica, timeouts};
 
-const GLOBAL: &[(&str, &str)] = &[("redis-global", "redis/0/global:")];
+const GLOBAL: &[(&str, &str)] = &[
+    ("redis-global", "redis/0/global:"),
+    ("redis-global-site", "east"),
+];
 
 /// The budgets for scripts and messages follow that for bodies.
 const SMALL_BUDGETS: &[(&str, &str)] = &[

@@ -204,7 +204,7 @@ fn sites_with_stored_keys(dir: &TempDir) -> Story {
         let data = copy_of("directory-5", name, dir);
         redis::node(timeouts::QUICK_RECOVERY).settings(&[("data-dir", &data)])
     });
-    let (cluster, proxy) = Cluster::behind_proxy(nodes);
+    let (cluster, proxy) = Cluster::behind_proxy(redis::in_own_regions(nodes));
     Story::at(TwoSites { cluster, proxy }, 0)
 }
 

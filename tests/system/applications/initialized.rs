@@ -260,7 +260,6 @@ fn django_and_celery_work_through_a_cut_a_lost_region_a_take_over_and_the_return
 
     let east_nodes = EAST.nodes.map(|it| setup.start_node(it));
     setup.await_well();
-    // The balancer closes its connections to a backup, and Celery would then repeat a push.
     setup.await_caught_up(EAST);
     until(PATIENCE, "the balancer uses both nodes", || {
         east_balancer.is_up("node1") && east_balancer.is_up("node2")

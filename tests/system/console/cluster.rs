@@ -50,7 +50,11 @@ fn the_cluster_view_shows_the_redis_homes() {
     secured_mode::without_security();
     let cluster = Cluster::spawn(vec![
         redis::node(&[("redis-site", "east")]),
-        redis::node(&[("redis-site", "west"), ("redis-global", "redis/2/")]),
+        redis::node(&[
+            ("redis-site", "west"),
+            ("redis-global", "redis/2/"),
+            ("redis-global-site", "east"),
+        ]),
     ]);
     cluster.await_connected();
     let [east, west] = [0, 1].map(|index| cluster[index].name());

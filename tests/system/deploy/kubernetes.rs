@@ -85,6 +85,7 @@ fn the_redis_service_leads_to_the_port_that_the_pods_open() {
     let pod = manifests.pod();
     let service = &manifests.find("Service", "causet-redis")["spec"];
     assert_eq!(service["selector"], pod["metadata"]["labels"]);
+    assert!(service["sessionAffinity"].is_null());
     let has = |list: &str, item| {
         manifests::items(&pod["spec"]["containers"][0][list]).any(|it| *it == item)
     };
@@ -118,7 +119,6 @@ fn only_the_overlays_with_a_cache_make_keys_evictable_and_form_a_site() {
             ("CAUSET_REDIS_PORT", Some("6379")),
             ("CAUSET_EVICT", cache),
             ("CAUSET_REDIS_SITE", cache.and(Some("main"))),
-            ("CAUSET_REDIS_LOCAL", None),
         ] {
             let mut variables = manifests::items(&pod["spec"]["containers"][0]["env"]);
             let in_pod = variables.find(|it| it["name"] == name && it["value"] != "");

@@ -1,4 +1,4 @@
-//! The guide's recipe for nodes without a site keeps the users at a node that has their data.
+//! The manual's load balancer moves the clients of a node that stops.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::{io, thread};
@@ -27,7 +27,7 @@ impl Site {
         let wan = Wan::new(&[(0, 1, path), (0, WEB, path), (1, WEB, path)])?;
         let cluster = Cluster::spawn(vec![wan.redis_node(0), wan.redis_node(1)]);
         cluster.await_connected();
-        let recipe = haproxy::recipe("balance first", cluster.iter());
+        let recipe = haproxy::recipe("balance roundrobin", cluster.iter());
         let proxy = Haproxy::spawn(&recipe, |command| wan.launch(WEB, command));
         let site = Self {
             proxy,
@@ -53,35 +53,7 @@ impl Site {
 }
 
 #[test]
-fn a_node_that_returns_to_the_network_does_not_get_the_users_back() {
-    let Some(site) = Site::start() else {
-        return;
-    };
-    site.call("SETEX ended 900 ada").unwrap();
-    site.cluster.await_convergence(TIMEOUT);
-    site.wan.partition(0);
-    site.proxy.process.await_stderr_line("first is DOWN");
-    site.cluster.await_separation();
-    let mut pooled = site.connect().unwrap();
-    pooled.run_all(["DEL ended", "SETEX new 900 bob"]);
-
-    site.wan.heal();
-    site.proxy.process.await_stderr_line("first is UP");
-    let visit = || {
-        for _ in 0..25 {
-            site.connect()
-                .unwrap()
-                .expect("MGET ended new", "[nil bob]");
-        }
-    };
-    thread::scope(|scope| (0..16).for_each(|_| drop(scope.spawn(visit))));
-    pooled.expect("MGET ended new", "[nil bob]");
-    let reads = r#"causet_redis_commands_total{command="MGET"}"#;
-    assert_eq!(site.cluster[1].metrics().value(reads), Some(401.0));
-}
-
-#[test]
-fn a_planned_stop_costs_each_client_one_reconnect_and_no_write() {
+fn a_planned_stop_costs_the_nodes_clients_one_reconnect_and_no_write() {
     let Some(site) = Site::start() else {
         return;
     };
@@ -109,8 +81,8 @@ fn a_planned_stop_costs_each_client_one_reconnect_and_no_write() {
         until(TIMEOUT, "all clients count", || started.load(SeqCst) == 4);
         site.cluster[0].terminate();
         site.proxy.process.await_stderr_line("first is DOWN");
-        until(TIMEOUT, "all clients have moved", || {
-            moved.load(SeqCst) == 4
+        until(TIMEOUT, "the node's two clients have moved", || {
+            moved.load(SeqCst) == 2
         });
     });
 }

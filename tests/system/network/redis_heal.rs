@@ -1,7 +1,7 @@
 //! Redis clients are served at their own site while a heal crosses a slow link.
 
 use crate::rigs::wan::{Path, Wan};
-use crate::support::redis::Client;
+use crate::support::redis::{self, Client};
 use crate::support::{Cluster, TIMEOUT, until};
 
 const PAGES: usize = 800;
@@ -11,7 +11,10 @@ fn no_command_waits_for_the_backlog_of_a_heal() {
     let Some(wan) = Wan::two_regions(Path::round_trip_ms(60).megabits_per_second(10)) else {
         return;
     };
-    let cluster = Cluster::spawn(vec![wan.redis_node(0), wan.redis_node(1)]);
+    let cluster = Cluster::spawn(redis::in_own_regions([
+        wan.redis_node(0),
+        wan.redis_node(1),
+    ]));
     cluster.await_connected();
     wan.partition(0);
     cluster.await_separation();

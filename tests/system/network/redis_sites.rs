@@ -19,6 +19,7 @@ fn node(wan: &Wan, region: usize) -> ReplicaBuilder {
         ("zone", site),
         ("redis-site", site),
         ("redis-global", "redis/0/global:"),
+        ("redis-global-site", NAMES[0]),
     ])
 }
 

@@ -27,7 +27,7 @@ fn start(sites: &[&str], settings: &[(&str, &str)]) -> Option<(Wan, Cluster)> {
 }
 
 #[test]
-fn the_guides_balancer_leaves_a_lone_node_until_it_is_the_last() {
+fn the_guides_balancer_leaves_a_lone_node_until_it_has_a_home_again() {
     // The recipe gives a check 250 ms to connect, which a starved relay exceeds.
     slots::MACHINE.take_all_slots();
     let Some((wan, mut cluster)) =
@@ -57,9 +57,14 @@ fn the_guides_balancer_leaves_a_lone_node_until_it_is_the_last() {
             .expect_all(&[("SETNX lock b", "0"), ("GET login", "nil")]);
     }
 
-    cluster[home].kill();
+    wan.heal();
+    until(TIMEOUT, "the proxy returns to the node", || {
+        proxy.is_up("second")
+    });
+    cluster.await_convergence(TIMEOUT);
+    cluster[home].stop();
     until(TIMEOUT, "the proxy leaves the home", || {
-        !proxy.is_up("first")
+        !proxy.is_up("first") && proxy.is_up("second")
     });
     for number in 1..=10 {
         connect().unwrap().expect("INCR n", &number.to_string());
@@ -128,7 +133,10 @@ fn no_command_waits_for_the_writes_of_a_returning_node() {
 fn no_command_waits_at_a_heal_for_an_unused_global_prefix() {
     if let Some((wan, cluster)) = start(
         &["east", "east", "west"],
-        &[("redis-global", "redis/0/global:")],
+        &[
+            ("redis-global", "redis/0/global:"),
+            ("redis-global-site", "east"),
+        ],
     ) {
         await_home_among(&cluster, &[0, 1, 2], "global");
         let home = await_home_among(&cluster, &[0, 1], "site");
@@ -190,56 +198,4 @@ fn the_return_of_a_link_loses_no_command_or_message_of_its_detour() {
         publisher.expect_next("1");
         !has_detour() && other.steady_links() == 2
     });
-}
-
-#[test]
-fn the_guides_balancer_keeps_all_clients_at_one_of_two_lone_nodes() {
-    slots::MACHINE.take_all_slots();
-    let Some((wan, cluster)) = haproxy::require().and_then(|()| start(&["east"; 2], &[])) else {
-        return;
-    };
-    await_home(&cluster);
-    let proxy = Haproxy::spawn(
-        &haproxy::recipe("balance roundrobin", cluster.iter()),
-        std::convert::identity,
-    );
-    let connect = || Client::open(&ports::loopback(6379).into(), TIMEOUT).unwrap();
-    wan.break_path(0, 1);
-    cluster[0].freeze();
-    until(TIMEOUT, "only the second backup is left", || {
-        !["first", "second", "first-alone"]
-            .iter()
-            .any(|it| proxy.is_up(it))
-    });
-    connect().expect("SETNX lock a", "1");
-    cluster[0].thaw();
-    until(TIMEOUT, "the first backup returns", || {
-        proxy.is_up("first-alone")
-    });
-    connect().expect("SETNX lock b", "0");
-    let log = proxy.process.stderr();
-    assert!(!log.contains("causet/first is UP"), "{log}");
-}
-
-#[test]
-fn the_guides_balancer_does_not_return_to_a_stale_node_when_the_other_is_alone_too() {
-    slots::MACHINE.take_all_slots();
-    let Some((wan, mut cluster)) =
-        haproxy::require().and_then(|()| start(&["east", "east", "west"], &[]))
-    else {
-        return;
-    };
-    let recipe = haproxy::recipe("balance roundrobin", cluster.iter());
-    let proxy = Haproxy::spawn(&recipe, std::convert::identity);
-    let connect = || Client::open(&ports::loopback(6379).into(), TIMEOUT).unwrap();
-    wan.partition(0);
-    until(TIMEOUT, "the proxy leaves the first node", || {
-        !proxy.is_up("first")
-    });
-    connect().expect("SETNX lock a", "1");
-    cluster[2].kill();
-    until(TIMEOUT, "the second node is alone too", || {
-        !proxy.is_up("second")
-    });
-    connect().expect("SETNX lock b", "0");
 }

@@ -32,8 +32,8 @@ pub(crate) fn recipe<'a>(directive: &str, nodes: impl IntoIterator<Item = &'a Re
             node.address().port()
         );
         recipe = recipe.replace(name, &server);
-        until(TIMEOUT, "the node has caught up", || {
-            node.fetch("/ready?caught-up").status == 200
+        until(TIMEOUT, "the node has a home", || {
+            node.fetch("/ready?linked").status == 200
         });
     }
     recipe

@@ -195,10 +195,7 @@ fn it_warns_of_a_running_cluster_that_lacks_the_advised_flags() {
     server.client().expect("SET session:ann 1", "OK");
     let node = redis::node(&[]).start();
     let check = node.cli(&["import", &server.url(), "--dry-run"]);
-    assert_has(
-        &check.expect_code(0).stdout,
-        &["has no --redis-site", "but the cluster does not"],
-    );
+    assert_has(&check.expect_code(0).stdout, &["but the cluster does not"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The commands that need a site or a global prefix.
+//! The commands that one node must decide for a site, or for all sites.
 
 use std::thread;
 
@@ -16,15 +16,24 @@ fn expect_refusal(client: &mut Client, command: &str, advice: &[&str]) {
 }
 
 #[test]
-fn without_a_site_its_commands_are_refused_even_under_a_local_prefix() {
-    let node = redis::node(&[("redis-local", "redis/")]).start();
-    let mut client = Client::of(&node);
-    let commands = "WATCH k;HSETNX k f v;ROLE;SENTINEL MASTERS;\
-                    EVAL return 0;SCRIPT FLUSH;PUBLISH c x;SUBSCRIBE c";
-    for command in commands.split(';') {
-        expect_refusal(&mut client, command, &["--redis-site"]);
+fn three_nodes_with_only_a_redis_port_are_one_redis() {
+    let cluster = redis::site_of((0..3).map(|_| redis::node(&[])));
+    let mut clients = clients::<3>(&cluster);
+    for round in 1..=200 {
+        let number = round.to_string();
+        let writer = &mut clients[round % 3];
+        writer.expect(&format!("SET k {number}"), "OK");
+        writer.expect(&format!("SETNX lock{number} first"), "1");
+        writer.expect("INCR n", &number);
+        for reader in &mut clients {
+            reader.expect("MGET k n", &format!("[{number} {number}]"));
+            reader.expect(&format!("SETNX lock{number} second"), "0");
+        }
     }
-    client.expect("DBSIZE", "0");
+    for node in cluster.iter() {
+        let series = r#"causet_redis_site{site="default"}"#;
+        assert_eq!(node.metrics().value(series), Some(1.0));
+    }
 }
 
 #[test]

@@ -83,6 +83,7 @@ impl Containers {
                 // On a busy machine, a stall would be a fault that the drill does not know of.
                 ("CAUSET_LINK_BREAK_MS", "2000"),
                 ("CAUSET_REDIS_GLOBAL", &format!("redis/0/{GLOBAL_PREFIX}")),
+                ("CAUSET_REDIS_GLOBAL_SITE", "east"),
             ]);
             flags.extend(docker::env_flags(variables));
             flags.extend(memory_options());

@@ -123,7 +123,12 @@ fn every_metric_and_label_of_the_rules_and_the_dashboard_exists() {
     assert!(include_str!("../../../../src/metrics.rs").contains(INCOMPATIBLE.1));
     exported.insert(INCOMPATIBLE.0.to_owned());
 
-    let in_site = redis::node(&[("redis-site", "east"), ("redis-global", "redis/2/")]).start();
+    let in_site = redis::node(&[
+        ("redis-site", "east"),
+        ("redis-global", "redis/2/"),
+        ("redis-global-site", "east"),
+    ])
+    .start();
     redis::Client::of(&in_site).expect_all(&[("PING", "PONG"), ("GET", "-ERR")]);
 
     let mut queries = queries::of_rules();
