@@ -75,7 +75,7 @@ function redisHomes({ "redis-homes": groups }) {
     h("h2", {}, "Redis homes"),
     h("dl.figures", {}, groups.map(({ site, homes }) =>
       figure(site === null ? "Global keys" : `Site ${site}`,
-        homes.length > 0 ? homes.map(nodeName) : "None yet"))));
+        homes.length > 0 ? homes.map(nodeName) : "None"))));
 }
 
 /** @param {import("./monitor.js").Link} link */

@@ -20,7 +20,8 @@ import { onTabRank, tabRank } from "./tabs.js";
  *   away: boolean, version: string | null, slots: number | null, "slots-copied": number | null,
  *   "store-max-bytes": number | null, "store-used-percent": number | null,
  *   clock: Clock | null, "redis-site": string | null}} Replica
- * @typedef {{site: string | null, nodes: string[], homes: string[]}} HomeGroup
+ * @typedef {{site: string | null, nodes: string[], homes: string[], roster: string[],
+ *   witness: string | null, protected: boolean | null, remedy: string | null}} HomeGroup
  * @typedef {{description: string, nodes: number, ready: number, copying: string[],
  *   pending: boolean}} Reshard
  * @typedef {{well: boolean, summary: string | null, problems: Finding[], warnings: Finding[],

@@ -2,7 +2,7 @@
 
 import { redis } from "./activity.js";
 import { h } from "./dom.js";
-import { age, count, duration, plural } from "./format.js";
+import { age, count, duration, plural, sentence } from "./format.js";
 import { monitor } from "./monitor.js";
 import { keysLink } from "./route.js";
 import { badge, figure, literal, loading, nodeName, notice, placeholder } from "./widgets.js";
@@ -53,19 +53,30 @@ function summary(activity, { connected, blocked, hits, misses }) {
     figure("Hit rate", lookups > 0 ? `${count((100 * hits) / lookups)} %` : "No reads ran here")));
 }
 
+/** @param {import("./monitor.js").HomeGroup} group */
+function protection({ protected: isProtected, remedy }) {
+  return isProtected !== null && h("div.stack", {},
+    isProtected ? badge("good", "Protected") : badge("warn", "Not protected"),
+    remedy && h("span.hint", {}, sentence(remedy)));
+}
+
 function sites() {
-  const rows = (monitor.status?.["redis-homes"] ?? []).map(({ site, nodes, homes }) => ({
-    key: String(site),
+  const rows = (monitor.status?.["redis-homes"] ?? []).map((it) => ({
+    key: String(it.site),
     cells: [
-      site ?? "Global keys",
-      homes.length > 0 ? h("div.stack", {}, homes.map(nodeName)) : "None yet",
-      h("div.stack", {}, nodes.map(nodeName)),
+      it.site ?? "Global keys",
+      it.homes.length > 0 ? h("div.stack", {}, it.homes.map(nodeName)) : "None",
+      h("div.stack", {}, it.nodes.map(nodeName)),
+      h("div.stack", {}, it.roster.map(nodeName),
+        it.witness && h("span", {}, nodeName(it.witness), h("span.hint", {}, " (witness)"))),
+      protection(it),
     ],
   }));
-  return tableCard({
-    id: "redis-sites", title: "Sites", columns: ["Site", "Home", "Nodes"], rows,
+  return h("div.wide", {}, tableCard({
+    id: "redis-sites", title: "Sites", hint: "a protected site survives any one failure", rows,
+    columns: ["Site", "Home", "Nodes", "Roster", "Protection"],
     empty: monitor.status ? "No node has a Redis port." : "Asking the cluster…",
-  });
+  }));
 }
 
 function databases() {

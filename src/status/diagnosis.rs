@@ -47,6 +47,7 @@ impl Diagnosis {
         problems.extend(uncompared_replicas(replicas));
         problems.extend(pending_merge(cluster));
         problems.extend(timestamps_ahead(replicas));
+        problems.extend(sites::problems(cluster));
         if problems.is_empty() {
             problems.extend(evidence::standstill(cluster));
         }

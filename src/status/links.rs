@@ -51,6 +51,9 @@ pub(crate) struct Link {
     /// The measured round-trip time, or `None` if the node reports none. A broken link keeps its
     /// last measurement.
     pub(crate) round_trip: Option<Duration>,
+    /// The shortest of the latest round trips, which load hardly lengthens. `None` if the node
+    /// reports none.
+    pub(crate) least_round_trip: Option<Duration>,
     /// How long the peer has lacked a write that the node accepted. `None` if the node reports no
     /// lag, as for a peer in another shard.
     pub(crate) lag: Option<Duration>,
@@ -63,6 +66,7 @@ pub(crate) struct Link {
 pub(super) fn links(samples: &Samples<'_>) -> Vec<Link> {
     let by_peer = |name| samples.by_label::<Address>(name, "peer");
     let round_trips = by_peer("causet_link_round_trip_seconds");
+    let least_round_trips = by_peer("causet_link_least_round_trip_seconds");
     let lags = by_peer("causet_replication_lag_seconds");
     let encrypted = by_peer("causet_link_encrypted");
     let duration = |it: Option<&&Series<'_>>| Duration::try_from_secs_f64(it?.value()).ok();
@@ -74,6 +78,7 @@ pub(super) fn links(samples: &Samples<'_>) -> Vec<Link> {
             peer,
             state,
             round_trip: duration(round_trips.get(&peer)),
+            least_round_trip: duration(least_round_trips.get(&peer)),
             lag: duration(lags.get(&peer)),
             is_encrypted: encrypted.map(|gauge| gauge.value() > 0.0),
         })

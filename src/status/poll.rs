@@ -15,6 +15,8 @@ use super::gauges::Gauges;
 use super::home_groups::{HomeGroup, groups_of};
 use super::links::{allowance, longest_round_trip};
 use super::report::{ClusterStatus, CredentialFailure, NodeReport};
+use super::sites;
+use super::snapshot::ClusterSnapshot;
 use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 
@@ -234,7 +236,8 @@ impl ClusterResponses {
     }
 
     /// True if all members serve clients, but a condition remains that usually clears by itself: a
-    /// reshard, an unfinished copy, an unreachable shard or a stalled watermark.
+    /// reshard, an unfinished copy, an unreachable shard, a stalled watermark, or a Redis site that
+    /// is electing its home or filling its roster.
     fn expects_evidence(&self) -> bool {
         let is_unsettled = |report: &NodeReport| {
             report.status.pending
@@ -245,7 +248,14 @@ impl ClusterResponses {
         members.all(|it| it.up && self.report(it.address).is_some_and(NodeReport::is_serving))
             && (!self.status.settled
                 || self.reports().any(is_unsettled)
-                || !self.stalled_members().is_empty())
+                || !self.stalled_members().is_empty()
+                || self.has_forming_site())
+    }
+
+    fn has_forming_site(&self) -> bool {
+        // The check reads no time.
+        self.reports().any(|it| it.gauges.has_redis_home.is_some())
+            && sites::is_any_forming(&ClusterSnapshot::new(self, 0))
     }
 
     /// Returns the shard owners whose watermark is old and has not risen during the poll. An old

@@ -11,6 +11,7 @@ use super::connector::ConnectFailure;
 use super::{PeerLinkEdges, PeerLinkParts};
 use crate::core::id::Address;
 use crate::core::link::LinkChange;
+use crate::core::link::round_trip::RoundTrip;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::wire::PushResponse;
 use crate::core::wire::link::HelloError;
@@ -27,6 +28,7 @@ struct LinkSeries {
     state: IntGauge,
     encrypted: IntGauge,
     round_trip: Gauge,
+    least_round_trip: Gauge,
     outbox_writes: IntGauge,
     requests: IntGauge,
     breaks: IntCounter,
@@ -44,6 +46,7 @@ impl LinkSeries {
             state: metrics.link_state.with_label_values(&[peer]),
             encrypted: metrics.link_encrypted.with_label_values(&[peer]),
             round_trip: metrics.link_round_trip.with_label_values(&[peer]),
+            least_round_trip: metrics.link_least_round_trip.with_label_values(&[peer]),
             outbox_writes: metrics.outbox_writes.with_label_values(&[peer]),
             requests: metrics.link_requests.with_label_values(&[peer]),
             breaks: metrics.link_breaks.with_label_values(&[peer]),
@@ -139,10 +142,11 @@ impl Reporter {
         }
     }
 
-    pub(super) fn set_round_trip(&self, micros: u64) {
+    pub(super) fn set_round_trip(&self, round_trip: &RoundTrip) {
         if let Some(series) = &self.series {
-            let seconds = std::time::Duration::from_micros(micros).as_secs_f64();
-            series.round_trip.set(seconds);
+            let seconds = |micros| std::time::Duration::from_micros(micros).as_secs_f64();
+            series.round_trip.set(seconds(round_trip.median_us()));
+            series.least_round_trip.set(seconds(round_trip.least_us()));
         }
     }
 

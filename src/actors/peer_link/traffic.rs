@@ -84,8 +84,7 @@ impl PeerLink {
         let edges = &self.parts.edges;
         match effect {
             LinkEffect::Heartbeat(heartbeat) => {
-                self.reporter
-                    .set_round_trip(self.link.round_trip().median_us());
+                self.reporter.set_round_trip(self.link.round_trip());
                 // If the mailbox is full, this heartbeat is dropped; the next one replaces it.
                 let _ = edges
                     .receive_heartbeat

@@ -37,6 +37,11 @@ impl RoundTrip {
         self.median_us
     }
 
+    /// Returns the shortest of the latest round trips; 0 before the first sample.
+    pub fn least_us(&self) -> u64 {
+        self.least_us
+    }
+
     /// Returns the milliseconds to add to a timeout for this link's latency. The result is about
     /// eight round trips, enough for TCP to resend a lost segment twice. It is computed as six
     /// times the shortest sample plus twice the median. The shortest sample contains little

@@ -41,10 +41,17 @@ fn each_home_is_shown_with_its_nodes() {
     assert_eq!(status(|_| {})["redis-homes"], json!([]));
     let status = status(agree);
     assert_findings(&status["warnings"], &[]);
+    // These nodes report no roster, like those of 0.7.0.
+    let entry = |site: Option<&str>, nodes: &[&str], home: &str| {
+        json!({
+            "site": site, "nodes": nodes, "homes": [home],
+            "roster": [], "witness": null, "protected": null, "remedy": null, "absent": [],
+        })
+    };
     let expected = json!([
-        {"site": "east", "nodes": ["n0:1", "n1:1"], "homes": ["n1:1"]},
-        {"site": "west", "nodes": ["n2:1", "n3:1"], "homes": ["n2:1"]},
-        {"site": null, "nodes": ["n0:1", "n1:1", "n2:1", "n3:1"], "homes": ["n2:1"]},
+        entry(Some("east"), &["n0:1", "n1:1"], "n1:1"),
+        entry(Some("west"), &["n2:1", "n3:1"], "n2:1"),
+        entry(None, &["n0:1", "n1:1", "n2:1", "n3:1"], "n2:1"),
     ]);
     assert_eq!(status["redis-homes"], expected);
     assert_eq!(status["replicas"][3]["redis-site"], "west");
@@ -53,11 +60,22 @@ fn each_home_is_shown_with_its_nodes() {
 
 #[test]
 fn two_homes_get_a_warning_that_says_who_uses_each() {
-    let expected = [
-        "2 Redis homes for site west (n2:1 for n2:1; n3:1 for n3:1)",
-        "2 Redis homes for the global keys (n2:1 for n0:1, n1:1 and n2:1; n3:1 for n3:1)",
-    ];
-    assert_warnings(&expected, |it| choose(it, [1, 1, 2, 3], [2, 2, 2, 3]));
+    let expected = "2 Redis homes for site west (n2:1 for n2:1; n3:1 for n3:1)";
+    assert_warnings(&[expected], |it| choose(it, [1, 1, 2, 3], [2, 2, 2, 3]));
+}
+
+#[test]
+fn global_keys_that_two_sites_serve_get_a_warning() {
+    let expected = "2 Redis homes for the global keys (n1:1 for n0:1 and n1:1; n2:1 for n2:1 and";
+    assert_warnings(&[expected], |it| choose(it, [1, 1, 2, 2], [1, 1, 2, 2]));
+}
+
+#[test]
+fn a_node_that_cannot_reach_the_global_home_does_not_disagree() {
+    assert_warnings(&[], |it| {
+        agree(it);
+        it.node(0).gauges.redis_global_home = None;
+    });
 }
 
 #[test]
@@ -126,4 +144,29 @@ fn a_link_that_is_still_settling_shows_no_distance() {
         it.set(0, r#"link_state{peer="n1:1"}"#, 1);
         measure(it, [0, 1], [90, 90]);
     });
+}
+
+/// Puts all nodes into `site`, and gives the link between nodes 0 and 1 these round trips.
+fn spread(reports: &mut Reports, site: &str, median_ms: u64, least_ms: u64) {
+    for n in 0..4 {
+        reports.set(n, &format!("redis_site{{site=\"{site}\"}}"), 1);
+    }
+    measure(reports, [0, 1], [median_ms; 2]);
+    for n in [0, 1] {
+        reports.node(n).gauges.links[0].least_round_trip = Some(Duration::from_millis(least_ms));
+    }
+}
+
+#[test]
+fn the_default_site_gets_a_warning_beyond_10_ms() {
+    let expected =
+        "site default spans distant nodes (11 ms between n0:1 and n1:1); name the regions";
+    assert_warnings(&[expected], |it| spread(it, "default", 12, 11));
+    assert_warnings(&[], |it| spread(it, "default", 12, 10));
+    assert_warnings(&[], |it| spread(it, "east", 12, 11));
+}
+
+#[test]
+fn one_short_round_trip_shows_that_nodes_are_busy_and_not_distant() {
+    assert_warnings(&[], |it| spread(it, "default", 90, 1));
 }

@@ -21,7 +21,13 @@ fn the_view_shows_sites_queues_commands_and_clients_with_their_markup_as_text() 
 
     browser.open(&format!("{}/#/redis", node.url()));
     let queue = format!("redis/2/{MARKUP}");
-    browser.await_texts("#redis-sites td", &["east", &node.name(), &node.name()]);
+    let name = node.name();
+    browser.await_texts(
+        "#redis-sites td:nth-child(-n+4)",
+        &["east", &name, &name, &name],
+    );
+    browser.await_texts("#redis-sites .badge", &["Not protected"]);
+    browser.await_text("#redis-sites td .hint", "Add 2 nodes to the site");
     browser.await_texts("#redis-queues td", &[&queue, "list", "3"]);
     browser.await_texts("#redis-errors td", &["PFADD", "UNSUPPORTED", "1"]);
     browser.await_text("#redis-commands", "RPUSH");

@@ -53,7 +53,8 @@ pub fn grown(earlier: &Measurement, later: &Measurement) -> Vec<String> {
 const COUNTER_SUFFIXES: [&str; 4] = ["_total", "_bucket", "_count", "_sum"];
 
 /// Gauges that report a duration or a state instead of a size.
-const NOT_SIZES: [&str; 5] = [
+const NOT_SIZES: [&str; 6] = [
+    "causet_link_least_round_trip_seconds",
     "causet_link_round_trip_seconds",
     "causet_replication_lag_seconds",
     "causet_stable_age_seconds",
