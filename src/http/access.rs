@@ -79,6 +79,7 @@ fn rule(route: Route) -> Rule {
         | Route::RemoveFromView
         | Route::DismissLosses
         | Route::TakeOver
+        | Route::Promote
         | Route::Reshard
         | Route::AddMember
         | Route::Export

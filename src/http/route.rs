@@ -72,6 +72,8 @@ pub enum Route {
     Redis,
     /// Lets this node's site (its group of nodes) take over the Redis queues of a failed site.
     TakeOver,
+    /// Makes this node the Redis home of a site that cannot elect one.
+    Promote,
     /// Returns the console's page, if the request accepts HTML.
     Console,
     /// Returns a file of the console.
@@ -83,7 +85,7 @@ pub enum Route {
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come
     /// first.
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 40] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::PatchKey,
@@ -120,6 +122,7 @@ impl Route {
         Self::Status,
         Self::Redis,
         Self::TakeOver,
+        Self::Promote,
         Self::Console,
         Self::ConsoleFile,
         Self::OpenApi,
@@ -154,6 +157,7 @@ impl Route {
             Self::Status => "/status",
             Self::Redis => "/redis",
             Self::TakeOver => "/redis/take-over",
+            Self::Promote => "/redis/promote",
             Self::Console => "/",
             Self::ConsoleFile => "/console/{file}",
             Self::OpenApi => "/openapi.json",
@@ -169,7 +173,7 @@ impl Route {
             Self::PatchKey => const { &[Method::PATCH] },
             Self::Watch => const { &[Method::GET] },
             Self::Peer(_) | Self::BatchGet | Self::BatchWrite => const { &[Method::POST] },
-            Self::AddToView | Self::Reshard | Self::AddMember | Self::TakeOver => {
+            Self::AddToView | Self::Reshard | Self::AddMember | Self::TakeOver | Self::Promote => {
                 const { &[Method::PUT] }
             }
             Self::RemoveFromView | Self::DismissLosses => const { &[Method::DELETE] },

@@ -1,5 +1,6 @@
-//! `/redis`: one route reports the activity of this node's Redis port. The other lets this node's
-//! site (its group of nodes, such as a region) take over the queues of a failed site.
+//! `/redis`: the activity of this node's Redis port, and the operator's two steps after a loss. One
+//! lets this node's site (its group of nodes, such as a region) take over the queues of a failed
+//! site. The other makes this node the home of its own site.
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
@@ -30,6 +31,16 @@ pub(in crate::http) async fn take_over(request: &Request<'_>) -> Result<HttpResp
     let work = site::take_over(request.shared().site.as_ref(), &lost);
     let own = audit::record(request, format!("take over the queues of {lost}"), work).await?;
     let body = json!({ "result": "taken over", "site": lost, "by": own });
+    Ok(response::json(StatusCode::OK, &body))
+}
+
+/// `PUT /redis/promote`: makes this node the home of a site that cannot elect one.
+pub(in crate::http) async fn promote(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let work = site::promote(request.shared().site.as_ref());
+    let action = "promote this node to the home of its site".to_owned();
+    let own = audit::record(request, action, work).await?;
+    let node = request.handle().topology().own_address;
+    let body = json!({ "result": "promoted", "site": own, "home": node });
     Ok(response::json(StatusCode::OK, &body))
 }
 

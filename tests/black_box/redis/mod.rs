@@ -24,6 +24,7 @@ mod outages;
 mod parts;
 mod pipelines;
 mod production;
+mod promotion;
 mod queues;
 pub(crate) mod reference;
 mod refusals;
