@@ -369,6 +369,41 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="CausetSlowSteps",job="causet-ill"}', value: 1}]
 
+  # In the healthy cluster, one node is cut off from its home, and west has a short election.
+  - interval: 1m
+    input_series:
+      - {series: 'causet_redis_site{job="causet-well",instance="a",site="east"}', values: 1x30}
+      - {series: 'causet_redis_has_home{job="causet-well",instance="a"}', values: 1x30}
+      - {series: 'causet_redis_site{job="causet-well",instance="b",site="east"}', values: 1x30}
+      - {series: 'causet_redis_has_home{job="causet-well",instance="b"}', values: 0x30}
+      - {series: 'causet_redis_site{job="causet-well",instance="c",site="west"}', values: 1x30}
+      - {series: 'causet_redis_has_home{job="causet-well",instance="c"}', values: 1x29 0}
+      - {series: 'causet_redis_site{job="causet-ill",instance="a",site="east"}', values: 1x30}
+      - {series: 'causet_redis_has_home{job="causet-ill",instance="a"}', values: 1x10 0x19}
+      - {series: 'causet_redis_site{job="causet-ill",instance="c",site="west"}', values: 1x30}
+      - {series: 'causet_redis_has_home{job="causet-ill",instance="c"}', values: 1x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetRedisSiteWithoutHome",job="causet-ill"}', value: 1}]
+
+  # In the healthy cluster, east restarts a node, and west was never protected. In the other, the
+  # home moves as the protection ends.
+  - interval: 1m
+    input_series:
+      - {series: 'causet_redis_site{job="causet-well",instance="a",site="east"}', values: 1x30}
+      - {series: 'causet_redis_protected{job="causet-well",instance="a"}', values: 1x27 0x2}
+      - {series: 'causet_redis_site{job="causet-well",instance="c",site="west"}', values: 1x30}
+      - {series: 'causet_redis_protected{job="causet-well",instance="c"}', values: 0x30}
+      - {series: 'causet_redis_site{job="causet-ill",instance="a",site="east"}', values: 1x30}
+      - {series: 'causet_redis_protected{job="causet-ill",instance="a"}', values: 1x10 stale}
+      - {series: 'causet_redis_site{job="causet-ill",instance="b",site="east"}', values: 1x30}
+      - {series: 'causet_redis_protected{job="causet-ill",instance="b"}', values: _x11 0x19}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetRedisSiteUnprotected",job="causet-ill"}', value: 1}]
+
   - interval: 1m
     input_series:
       - {series: 'causet_redis_site{job="causet-well",instance="a",site="east"}', values: 1x30}

@@ -212,6 +212,35 @@ groups:
             {{ $labels.instance }} cannot finish a merge of returning data. Start or forget the
             member that is down.
 
+      - alert: CausetRedisSiteWithoutHome
+        expr: >-
+          max by (job, site) (
+            causet_redis_has_home * on (job, instance) group_left (site) causet_redis_site
+          ) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Site {{ $labels.site }} has no Redis home, so its commands fail. Run `causet status`.
+            Start the site's other nodes or, if they are lost, run `causet promote`.
+
+      # Only the home reports the protection, and the home can move. A site that was not protected
+      # in the last day, such as one with a single node, raises no alert.
+      - alert: CausetRedisSiteUnprotected
+        expr: >-
+          max by (job, site) (
+            causet_redis_protected * on (job, instance) group_left (site) causet_redis_site
+          ) == 0
+          and max_over_time(max by (job, site) (
+            causet_redis_protected * on (job, instance) group_left (site) causet_redis_site
+          )[1d:5m]) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Site {{ $labels.site }} has lost its protection, so one more failure can stop its Redis
+            commands or lose their writes. `causet status` says what would restore it.
+
       - alert: CausetRedisSiteSplit
         expr: >-
           count by (job, site) (count by (job, site, home) (
