@@ -51,6 +51,7 @@ from . import (
     costs,
     deployed,
     eviction,
+    failovers,
     footprint,
     instructions,
     large_values,
@@ -111,6 +112,7 @@ def parse_arguments() -> argparse.Namespace:
         metavar="ROW",
         help=f"only print these rows of `collections`, such as '*-50000' (default: {' '.join(collection_costs.ROWS)})",
     )
+    what.add_argument("--failovers", action="store_true", help="only time a region's failovers, and count the errors of planned changes")
     parser.add_argument("--instructions", action="store_true", help="with --against, count instructions; needs valgrind")
     parser.add_argument("--scripts", action="store_true", help="with --against, compare a limiter's script and long scripts")
     parser.add_argument("--writes", action="store_true", help="with --against, compare the writes of a deployed site")
@@ -148,7 +150,10 @@ def parse_arguments() -> argparse.Namespace:
     other_modes = options.only, options.render, options.instructions, options.scripts, options.writes, options.output, options.quick
     if options.waiters and (any(other_modes) or options.strings is not None or options.collections is not None):
         parser.error("--waiters can be combined only with --binary and --against")
-    if options.quick and not (options.output or options.against or options.strings is not None or options.collections is not None):
+    if options.failovers and (options.waiters or options.strings is not None or options.output):
+        parser.error("--failovers can be combined only with --binary, --commit and --quick")
+    only_prints = options.against or options.failovers or options.strings is not None or options.collections is not None
+    if options.quick and not (options.output or only_prints):
         parser.error("--quick needs --output, because its figures are too rough for the page")
     return options
 
@@ -218,6 +223,9 @@ def measure_waiters(options: argparse.Namespace) -> Section:
 
 def benchmark() -> None:
     options = parse_arguments()
+    if options.failovers:
+        failovers.report(planner(options)("failovers"))
+        return
     if options.waiters:
         print_rows(measure_waiters(options), "deployed")
         return
