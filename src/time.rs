@@ -1,7 +1,9 @@
-//! The node's two clocks. Monotonic time comes from tokio, so tests can pause it. Wall time comes
+//! The node's clocks. Monotonic time comes from tokio, so tests can pause it. Wall time comes
 //! from a trait, so tests can replace it.
 
 use std::fmt;
+
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::core::Millis;
 
@@ -59,5 +61,33 @@ impl Uptime {
     /// Returns the reading of this clock at `instant`, in milliseconds.
     pub fn at(&self, instant: tokio::time::Instant) -> Millis {
         u64::try_from(instant.duration_since(self.0).as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+/// The monotonic clock of leases. Unlike [`Uptime`], it runs while the machine is suspended, as the
+/// clocks of the nodes that have granted the lease do.
+#[derive(Debug, Clone, Copy)]
+pub enum LeaseClock {
+    /// Tokio's clock, which tests and the simulator control.
+    Runtime(Uptime),
+    /// The operating system's time since its boot.
+    System,
+}
+
+impl LeaseClock {
+    /// Returns the reading of the clock in milliseconds.
+    pub fn now(&self) -> Millis {
+        // Linux has a clock of its own for this. The monotonic clock of macOS runs during sleep.
+        #[cfg(target_os = "linux")]
+        const CLOCK: ClockId = ClockId::Boottime;
+        #[cfg(not(target_os = "linux"))]
+        const CLOCK: ClockId = ClockId::Monotonic;
+        match self {
+            Self::Runtime(uptime) => uptime.now(),
+            Self::System => {
+                let time = clock_gettime(CLOCK);
+                (time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).unsigned_abs()
+            }
+        }
     }
 }

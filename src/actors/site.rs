@@ -1,21 +1,19 @@
-//! The `Site` actor chooses this node's *homes*: the node that runs the Redis commands of this
-//! node's site (normally a region), and the node that runs the commands on global keys for all
-//! sites. The actor also manages the handovers from one home to the next, and the connections on
-//! which commands are relayed (protocol §27, ADR 51). Only a node with `--redis-site` has this
-//! actor.
+//! The `Site` actor takes part in the elections of the *homes*, the nodes that run each site's Redis
+//! commands. It also manages the connections on which commands are relayed (protocol §27, ADR 51).
+//! Only a node with a Redis port has this actor.
 //!
 //! [`Homes`] makes the choices. After each event, the actor publishes a [`SiteView`], so routing a
-//! command needs no message to the actor. Relayed commands and their responses use the actor's
-//! connections, but do not pass through its mailbox.
+//! command needs no message to the actor. Relayed commands, their responses and the confirmations
+//! of writes use the actor's connections, but do not pass through its mailbox.
 //!
 //! Invariant: this node runs a command as the home only while the command holds a permit from a
-//! `SiteView`. A handover waits until all permits from earlier `SiteView`s have been dropped.
+//! `SiteView`. A handover waits until all permits have been dropped.
 
 mod assembly;
 mod connection;
 mod detours;
 mod gauges;
-mod handovers;
+mod terms;
 mod transits;
 
 use std::collections::BTreeMap;
@@ -31,21 +29,25 @@ use tokio::sync::{mpsc, oneshot};
 use self::connection::{Connection, ConnectionEvent};
 use self::detours::Detours;
 use self::gauges::HomeGauges;
-use self::handovers::Handovers;
+use self::terms::Terms;
 use crate::core::Millis;
-use crate::core::id::{Address, Scope};
+use crate::core::id::Address;
 use crate::core::redis::home::{Homes, TICK_MS};
 use crate::core::replica::ReplicaHealth;
 use crate::core::sharding::routing::Topology;
-use crate::messages::causality::ReadHealth;
+use crate::core::wire::election::Voter;
+use crate::core::wire::relay::RelayFrame;
+use crate::messages::causality::{AwaitWrites, ReadHealth};
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::RelayOpened;
 use crate::messages::relay_channel::RelayChannel;
 use crate::messages::shared_value::SharedValue;
-use crate::messages::site::{AvoidHome, LeaveSite, SitePort, SiteView, TakeOver};
+use crate::messages::site::{BeginServing, LeaveSite, Promote, SitePort, SiteView, TakeOver};
 use crate::metrics::Metrics;
-use crate::time::Uptime;
+use crate::time::LeaseClock;
+use rand::rngs::ChaCha8Rng;
+use rand::{Rng, SeedableRng};
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
 
@@ -59,10 +61,16 @@ pub struct SiteParts {
     pub topology: SharedValue<Topology>,
     /// To `Causality`: asks for the replica's health.
     pub read_health: Edge<ReadHealth>,
+    /// To `Causality`: waits for the writes that a home asks this node to confirm.
+    pub await_writes: Edge<AwaitWrites>,
     /// The channel on which the actor sends events to the Redis port.
     pub port: SitePort,
     /// The monotonic clock. Threads that read `view` must use the same clock.
-    pub uptime: Uptime,
+    pub clock: LeaseClock,
+    /// The seed of the random delays in elections.
+    pub seed: u64,
+    /// True if the settings name global keys, whose home the metrics then show.
+    pub has_global_keys: bool,
     /// The node's metrics.
     pub metrics: Metrics,
 }
@@ -73,23 +81,16 @@ pub struct SiteParts {
 pub struct Site {
     parts: SiteParts,
     homes: Homes,
-    peers: BTreeMap<Address, Peer>,
-    handovers: Handovers,
+    /// The present connection to each peer.
+    channels: BTreeMap<Address, Arc<RelayChannel>>,
+    terms: Terms,
+    random: ChaCha8Rng,
     detours: Detours,
     gauges: HomeGauges,
     /// The channel on which the links announce new connections. The actor starts to read the
     /// channel, and leaves `None` here, when the first `ReplicaHealth` arrives. It waits until then
-    /// because reports to peers need the wall time from that message.
+    /// because reports to peers need the generation from that message.
     unopened: Option<mpsc::UnboundedReceiver<RelayOpened>>,
-}
-
-/// The actor's state for one connected peer.
-#[derive(Debug)]
-struct Peer {
-    channel: Arc<RelayChannel>,
-    /// For each scope (a class of keys with its own home), true while this node's request for a
-    /// handover from the peer is in progress.
-    is_asked: [bool; Scope::ALL.len()],
 }
 
 impl Site {
@@ -97,69 +98,58 @@ impl Site {
     pub fn new(parts: SiteParts, connections: mpsc::UnboundedReceiver<RelayOpened>) -> Self {
         Self {
             homes: parts.view.get().homes.clone(),
-            peers: BTreeMap::new(),
-            handovers: Handovers::default(),
+            channels: BTreeMap::new(),
+            terms: Terms::default(),
+            random: ChaCha8Rng::seed_from_u64(parts.seed),
             detours: Detours::new(parts.topology.clone(), parts.port.budget.clone()),
-            gauges: HomeGauges::new(parts.metrics.clone()),
+            gauges: HomeGauges::new(parts.metrics.clone(), parts.has_global_keys),
             unopened: Some(connections),
             parts,
         }
     }
 
     /// Runs `event` on the actor's state. Then updates the connections through third nodes
-    /// (detours) and the handovers of the home role, and publishes a new `SiteView`.
+    /// (detours) and this node's term, sends the election's messages, and publishes a new
+    /// `SiteView`.
     fn step(&mut self, context: &mut Context<Self>, event: impl FnOnce(&mut Self, Millis)) {
-        let now = self.parts.uptime.now();
-        self.homes.detect_pause(now);
+        let now = self.parts.clock.now();
+        self.homes.begin_step(self.parts.topology.get(), now);
         event(self, now);
         self.detours.review(&mut self.homes, now);
-        self.settle(context, now);
-    }
-
-    fn settle(&mut self, context: &mut Context<Self>, now: Millis) {
-        for scope in Scope::ALL {
-            if let Some(returned) = self.handovers.update_permit(scope, self.homes.role(scope)) {
-                context.spawn(returned.into_actor(self).map(move |_, site, context| {
-                    site.step(context, |site, _| site.handovers.permit_returned(scope));
-                }));
+        self.homes.hand_over_if_due(self.terms.is_idle(), now);
+        let messages = self.homes.end_step(now);
+        // The term comes first, because a home must have given up its lease before it invites.
+        let issued = (self.terms).follow(&mut self.homes, &self.channels, &self.parts, now);
+        if let Some(returned) = issued {
+            context.spawn(returned.into_actor(self).map(|_, site, context| {
+                site.step(context, |site, _| site.terms.permit_returned());
+            }));
+        }
+        for (site, (receiver, message)) in messages {
+            let frame = RelayFrame::Election((site, self.homes.own().run, message).into());
+            let channels = self.channels.values();
+            for channel in channels.filter(|it| receiver.is_none_or(|peer| peer == it.peer)) {
+                channel.send_urgent(frame.clone());
             }
-            self.ask_for_handovers(scope, context);
         }
-        let mut view = SiteView::initial(self.homes.clone());
-        view.permits = self.handovers.permits();
-        view.carries_detours = self.detours.has_transits();
-        view.channels.extend(
-            self.peers
-                .iter()
-                .map(|(peer, it)| (*peer, it.channel.clone())),
-        );
-        self.parts.view.set(view);
-        self.handovers
-            .answer_due(&self.homes, &self.parts.port, now);
+        self.parts.view.set(SiteView {
+            homes: self.homes.clone(),
+            carries_detours: self.detours.has_transits(),
+            channels: self.channels.clone(),
+            term: self.terms.current().cloned(),
+            permit: self.terms.permit(),
+        });
     }
 
-    fn ask_for_handovers(&mut self, scope: Scope, context: &mut Context<Self>) {
-        for (&address, peer) in &mut self.peers {
-            let due = self.homes.due_handover(scope, address);
-            let Some(tenure) = due.filter(|_| !peer.is_asked[scope as usize]) else {
-                continue;
-            };
-            peer.is_asked[scope as usize] = true;
-            let channel = peer.channel.clone();
-            let request = handovers::fetch_history(channel.clone(), scope, self.parts.port.clone());
-            context.spawn(actix::fut::wrap_future(request).map(
-                move |adopted, site: &mut Self, context| {
-                    site.step(context, |site, now| {
-                        if let Some(peer) = site.current(&channel) {
-                            peer.is_asked[scope as usize] = false;
-                            if adopted {
-                                site.homes.finish_handover(scope, address, tenure, now);
-                            }
-                        }
-                    });
-                },
-            ));
+    fn tick(&mut self, context: &mut Context<Self>) {
+        self.step(context, |site, now| {
+            site.homes.tick(now, site.random.next_u64());
+        });
+        let now = self.parts.clock.now();
+        if let Some(term) = self.terms.current() {
+            term.repeat_requests(now);
         }
+        self.gauges.update(&self.homes, now);
     }
 
     /// Polls `Causality` for the replica's health. The polling is separate from this actor's ticks,
@@ -178,14 +168,7 @@ impl Site {
     }
 
     fn observe(&mut self, health: ReplicaHealth, context: &mut Context<Self>) {
-        let topology = self.parts.topology.get();
-        let all = topology.view.iter().chain(topology.down_since.keys());
-        let is_peer = |it: &_| *it != topology.own_address && !topology.is_removed();
-        let members = all.copied().filter(is_peer).collect();
-        self.step(context, |site, now| {
-            site.handovers.is_in_long_span = health.is_in_long_span;
-            site.homes.observe(health, members, now);
-        });
+        self.step(context, |site, now| site.homes.observe(health, now));
         if let Some(connections) = self.unopened.take() {
             context.add_stream(stream_of(connections));
         }
@@ -193,35 +176,28 @@ impl Site {
 
     /// Starts to serve a new connection, which replaces any earlier connection to the same peer.
     fn open(&mut self, opened: RelayOpened, is_detour: bool, context: &mut Context<Self>) {
-        let channel = Arc::new(RelayChannel::new(opened.peer, opened.outgoing));
+        let channel = Arc::new(RelayChannel::new(
+            opened.peer,
+            opened.outgoing,
+            opened.urgent,
+        ));
         context.add_stream(stream_of(Connection::start(
             channel.clone(),
             opened.incoming,
             &self.parts,
         )));
         self.step(context, |site, now| {
-            if is_detour {
-                site.homes.connect_by_detour(opened.peer, now);
-            } else {
-                site.homes.connect(opened.peer, now);
+            site.homes.peers.connect(opened.peer, is_detour, now);
+            if !is_detour {
                 site.detours.add_link(channel.clone(), now);
             }
-            site.peers.insert(
-                opened.peer,
-                Peer {
-                    channel,
-                    is_asked: Default::default(),
-                },
-            );
+            site.channels.insert(opened.peer, channel);
         });
     }
 
-    /// Returns the peer's state if `channel` is the current connection to that peer. Returns `None`
-    /// if `channel` has ended, or a later connection has replaced it.
-    fn current(&mut self, channel: &Arc<RelayChannel>) -> Option<&mut Peer> {
-        self.peers
-            .get_mut(&channel.peer)
-            .filter(|it| Arc::ptr_eq(&it.channel, channel))
+    /// False if `channel` has ended, or a later connection to its peer has replaced it.
+    fn is_current(&self, channel: &Arc<RelayChannel>) -> bool {
+        (self.channels.get(&channel.peer)).is_some_and(|it| Arc::ptr_eq(it, channel))
     }
 }
 
@@ -234,15 +210,15 @@ impl Actor for Site {
 
     fn started(&mut self, context: &mut Context<Self>) {
         self.follow_health(context);
-        context.run_interval(TICK, |site, context| {
-            site.step(context, |site, now| site.homes.tick(now));
-            site.gauges.update(&site.homes, site.parts.uptime.now());
-        });
+        context.run_interval(TICK, Self::tick);
     }
 
     fn stopped(&mut self, _: &mut Context<Self>) {
-        for peer in self.peers.values() {
-            peer.channel.close();
+        if let Some(term) = self.terms.current() {
+            term.end();
+        }
+        for channel in self.channels.values() {
+            channel.close();
         }
     }
 }
@@ -260,15 +236,15 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
         context: &mut Context<Self>,
     ) {
         let (channel, event) = message;
-        let is_current = self.current(&channel).is_some();
+        let is_current = self.is_current(&channel);
         match event {
             ConnectionEvent::Reported(report) if is_current => {
-                self.step(context, |site, now| {
-                    site.homes.receive(channel.peer, *report, now);
+                self.step(context, |site, _| {
+                    site.homes.receive_report(channel.peer, *report);
                 });
             }
             ConnectionEvent::Detour(id, step) if is_current => {
-                let now = self.parts.uptime.now();
+                let now = self.parts.clock.now();
                 if let Some(opened) =
                     self.detours
                         .receive(&channel, *id, step, &mut self.homes, now)
@@ -276,17 +252,21 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                     self.open(opened, true, context);
                 }
             }
-            ConnectionEvent::Reported(_) | ConnectionEvent::Detour(..) => {}
-            ConnectionEvent::HandoverRequested(id, scope) => {
+            ConnectionEvent::Election(election) if is_current => {
+                let (name, run, message) = *election;
+                let address = channel.peer;
                 self.step(context, |site, now| {
-                    site.handovers.add_request(channel, id, scope, now);
+                    (site.homes).receive_election(name, Voter { address, run }, message, now);
                 });
             }
+            ConnectionEvent::Reported(_)
+            | ConnectionEvent::Detour(..)
+            | ConnectionEvent::Election(_) => {}
             ConnectionEvent::Ended => {
                 if is_current {
-                    self.peers.remove(&channel.peer);
+                    self.channels.remove(&channel.peer);
                     self.step(context, |site, now| {
-                        site.homes.disconnect(channel.peer, now);
+                        site.homes.peers.disconnect(channel.peer, now);
                     });
                 }
                 // Closing the channel fails the commands that wait on it. The channel is closed
@@ -302,13 +282,22 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
     fn finished(&mut self, _: &mut Context<Self>) {}
 }
 
-impl Handler<Mail<AvoidHome>> for Site {
+impl Handler<Mail<BeginServing>> for Site {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<AvoidHome>, context: &mut Context<Self>) {
-        let AvoidHome { scope, home, reply } = mail.open();
-        self.step(context, |site, now| site.homes.avoid(scope, home, now));
-        let _ = reply.send(());
+    fn handle(&mut self, mail: Mail<BeginServing>, context: &mut Context<Self>) {
+        let BeginServing { term } = mail.open();
+        self.step(context, |site, _| site.homes.begin_serving(term));
+    }
+}
+
+impl Handler<Mail<Promote>> for Site {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<Promote>, context: &mut Context<Self>) {
+        let mut result = Ok(());
+        self.step(context, |site, now| result = site.homes.promote(now));
+        let _ = mail.open().reply.send(result);
     }
 }
 
@@ -316,12 +305,8 @@ impl Handler<Mail<LeaveSite>> for Site {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<LeaveSite>, context: &mut Context<Self>) {
-        let LeaveSite { reply } = mail.open();
-        self.step(context, |site, now| {
-            site.handovers
-                .await_successors(site.homes.report().roles, reply, now);
-            site.homes.stop(now);
-        });
+        let LeaveSite = mail.open();
+        self.step(context, |site, _| site.homes.stop());
     }
 }
 
@@ -331,9 +316,7 @@ impl Handler<Mail<TakeOver>> for Site {
     fn handle(&mut self, mail: Mail<TakeOver>, context: &mut Context<Self>) {
         let TakeOver { site: lost, reply } = mail.open();
         let mut result = Ok(());
-        self.step(context, |site, now| {
-            result = site.homes.take_over(&lost, now);
-        });
+        self.step(context, |site, _| result = site.homes.take_over(&lost));
         let _ = reply.send(result);
     }
 }

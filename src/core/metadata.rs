@@ -98,6 +98,19 @@ impl Metadata {
     /// bounds the time that one merge can take.
     pub const ENTRIES_MAX: usize = 16_384;
 
+    /// Returns the metadata of a client that has observed exactly `writes`.
+    pub fn of_writes(writes: &Clock) -> Self {
+        let deps = Dependencies {
+            base: Timestamp::ZERO,
+            clock: writes.clone(),
+        };
+        Self {
+            timestamp: writes.highest(),
+            deps: deps.into(),
+            ..Self::default()
+        }
+    }
+
     /// Parses the JSON form.
     ///
     /// # Errors

@@ -16,6 +16,7 @@ pub mod relay_channel;
 pub mod shared_value;
 pub mod site;
 pub mod store;
+pub mod term;
 pub mod turn;
 pub mod view;
 pub mod write_tap;

@@ -111,7 +111,7 @@ pub struct ForwardOnLink {
     pub reply: Reply<Option<ForwardResponse>>,
 }
 
-/// `PeerLink` → the Redis port, if the node has `--redis-site`: a link has a new connection, on
+/// `PeerLink` → the Redis port, if the node has one: a link has a new connection, on
 /// which Redis commands can be relayed. Both channels close when the connection ends.
 #[derive(Debug)]
 pub struct RelayOpened {
@@ -120,6 +120,9 @@ pub struct RelayOpened {
     /// The frames to send to the peer. The link drains the channel only as fast as its socket
     /// accepts data.
     pub outgoing: mpsc::Sender<RelayFrame>,
+    /// The small frames of elections and confirmations, which pass those in `outgoing`. The link
+    /// always drains this channel. `None` for a detour, which carries no such frames.
+    pub urgent: Option<mpsc::UnboundedSender<RelayFrame>>,
     /// The frames from the peer. The channel is unbounded, so the receiver must drain it on the
     /// actors' thread. The channel then holds only the frames of a few socket reads.
     pub incoming: mpsc::UnboundedReceiver<RelayFrame>,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::budget::Charge;
-use crate::core::id::{Address, Scope};
+use crate::core::id::Address;
 use crate::core::wire::relay::{Chunk, DetourId, DetourStep, RelayFrame, RelayId};
 
 /// A relayed request or response, reassembled from its chunks.
@@ -57,6 +57,7 @@ pub struct RelayChannel {
     /// The peer at the other end of the connection.
     pub peer: Address,
     outgoing: mpsc::Sender<RelayFrame>,
+    urgent: Option<mpsc::UnboundedSender<RelayFrame>>,
     awaited: Mutex<Awaited>,
     /// Positions in the change history of this node's script cache. `scripts_at_start` is the
     /// position when the connection opened, and `scripts_sent` is the position up to which the peer
@@ -78,10 +79,15 @@ impl Drop for Registration<'_> {
 }
 
 impl RelayChannel {
-    pub(crate) fn new(peer: Address, outgoing: mpsc::Sender<RelayFrame>) -> Self {
+    pub(crate) fn new(
+        peer: Address,
+        outgoing: mpsc::Sender<RelayFrame>,
+        urgent: Option<mpsc::UnboundedSender<RelayFrame>>,
+    ) -> Self {
         Self {
             peer,
             outgoing,
+            urgent,
             awaited: Mutex::default(),
             scripts_at_start: OnceLock::new(),
             scripts_sent: tokio::sync::Mutex::default(),
@@ -96,6 +102,15 @@ impl RelayChannel {
             }
         }
         true
+    }
+
+    /// Sends a small frame ahead of the queued ones. A detour drops the frame, because only a direct
+    /// link shows that two nodes get each other's pushes.
+    pub(crate) fn send_urgent(&self, frame: RelayFrame) {
+        if let Some(urgent) = &self.urgent {
+            // The send fails only if the connection has ended.
+            let _ = urgent.send(frame);
+        }
     }
 
     /// Sends Redis commands for the peer to run, and waits for the response.
@@ -117,7 +132,7 @@ impl RelayChannel {
     ) -> RelayResult {
         self.call(|id| {
             self.awaited().callbacks.insert(id, callbacks);
-            Chunk::split(id, request).map(RelayFrame::Delegation)
+            Chunk::split(id, request).map(RelayFrame::Request)
         })
         .await
     }
@@ -154,8 +169,9 @@ impl RelayChannel {
         self.send([RelayFrame::Detour(id.into(), step)]).await;
     }
 
-    pub(crate) async fn ask_for_handover(&self, scope: Scope) -> RelayResult {
-        self.call(|id| [RelayFrame::Handover(id, scope)]).await
+    /// Asks the peer for its [`Holdings`](crate::core::wire::relay::Holdings).
+    pub(crate) async fn survey(&self) -> RelayResult {
+        self.call(|id| [RelayFrame::Survey(id)]).await
     }
 
     pub(crate) async fn respond(&self, id: RelayId, response: Bytes) {

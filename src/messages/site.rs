@@ -5,37 +5,41 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::mailbox::Reply;
 use super::relay_channel::{RelayChannel, RelayMessage};
+use super::shared_value::SharedValue;
+use super::term::{HomePermit, HomeTerm};
 use crate::budget::ResponseBudget;
 use crate::core::Millis;
 use crate::core::clock::Clock;
-use crate::core::id::{Address, Scope, Zone};
-use crate::core::redis::home::{Homes, NextHop, TakeoverRefusal};
-use crate::core::wire::relay::{RelayId, RelayedHistory, WaiterMessage};
+use crate::core::id::{Address, Zone};
+use crate::core::metadata::waiver::WriterCaps;
+use crate::core::redis::home::{Homes, NextHop, PromotionRefusal, TakeoverRefusal};
+use crate::core::redis::serving::ServingOwners;
+use crate::core::wire::election::Term;
+use crate::core::wire::relay::{RelayId, WaiterMessage};
 
-/// Service → `Site`: makes this node avoid a home (the node that runs a site's Redis commands) for
-/// a while. Only the commands that can grant a lock still go to that home. The message is sent
-/// after the home has refused a command that this node could run itself.
+/// Redis port → `Site`: this node has gathered its site's writes, and can take commands as the home.
 #[derive(Debug)]
-pub struct AvoidHome {
-    /// The scope of the refused command: site, global or assigned keys.
-    pub scope: Scope,
-    /// The home that has refused the command.
-    pub home: Address,
-    /// Signalled once the published `SiteView` includes the change.
-    pub reply: Reply<()>,
+pub struct BeginServing {
+    /// The term for which the node has prepared. The message has no effect in another term.
+    pub term: Term,
 }
 
-/// Service → `Site`: makes this node stop being a home (the node that runs a site's Redis
-/// commands), before a planned stop.
+/// Service → `Site`: makes this node its site's home without an election.
 #[derive(Debug)]
-pub struct LeaveSite {
-    /// Signalled once other nodes have taken over as homes, or the handover has timed out.
-    pub reply: Reply<()>,
+pub struct Promote {
+    /// Receives a refusal, or `Ok` once the node has begun to ask its peers whether they hear a
+    /// home. The published `SiteView` then shows the result.
+    pub reply: Reply<Result<(), PromotionRefusal>>,
 }
+
+/// Service → `Site`: makes this node leave its site's roster before a planned stop, and hand over if
+/// it is the home. The published `SiteView` shows the progress.
+#[derive(Debug)]
+pub struct LeaveSite;
 
 /// Service → `Site`: lets this node's site take over the Redis job queues of another site, which is
 /// unreachable.
@@ -47,29 +51,9 @@ pub struct TakeOver {
     pub reply: Reply<Result<(), TakeoverRefusal>>,
 }
 
-/// A permit that a Redis command holds while this node, as the home of its site, runs the command.
-/// A handover of that role to another node waits until all clones of the permit are dropped.
-#[derive(Debug, Clone)]
-pub struct HomePermit {
-    _in_use: Arc<oneshot::Sender<!>>,
-}
-
-impl HomePermit {
-    /// Returns a permit, and a channel that closes when its last clone is dropped.
-    pub(crate) fn new() -> (Self, oneshot::Receiver<!>) {
-        let (sender, returned) = oneshot::channel();
-        (
-            Self {
-                _in_use: Arc::new(sender),
-            },
-            returned,
-        )
-    }
-}
-
 /// A snapshot of the `Site` actor's state, published after each event. A reader must not keep the
-/// snapshot across a wait. The snapshot holds permits, and a handover to another node waits until
-/// those permits are dropped.
+/// snapshot across a wait. The snapshot holds a permit, and a handover to another node waits until
+/// that permit is dropped.
 #[derive(Debug)]
 pub struct SiteView {
     /// The state machine that chooses the homes: the nodes that run this node's Redis commands.
@@ -78,9 +62,10 @@ pub struct SiteView {
     pub(crate) carries_detours: bool,
     /// The present connection to each peer.
     pub channels: BTreeMap<Address, Arc<RelayChannel>>,
-    /// For each scope (a class of keys), the permit to run that scope's Redis commands. `None`
-    /// unless this node considers itself the scope's home.
-    pub(crate) permits: [Option<HomePermit>; Scope::ALL.len()],
+    /// This node's term as the home; `None` if it is not the home.
+    pub term: Option<Arc<HomeTerm>>,
+    /// The permit to run commands in `term`; `None` while the home takes no new commands.
+    pub(crate) permit: Option<HomePermit>,
 }
 
 impl SiteView {
@@ -90,42 +75,18 @@ impl SiteView {
             homes,
             carries_detours: false,
             channels: BTreeMap::new(),
-            permits: Default::default(),
+            term: None,
+            permit: None,
         }
     }
 
-    /// Returns a permit to run a Redis command, if this node is the command's home (the node chosen
-    /// to run it). No permit is given if the process has been paused since this snapshot was taken.
+    /// Returns a permit to run a command of this site, if this node is the home and has its lease.
     ///
     /// # Errors
     /// Where to send the command instead, if this node may not run it.
-    pub fn admit(
-        &self,
-        scope: Scope,
-        is_decision: bool,
-        now: Millis,
-    ) -> Result<HomePermit, NextHop> {
-        self.permit_after(self.homes.next_hop(scope, is_decision, now), scope, now)
-    }
-
-    /// Like [`SiteView::admit`], for a command whose keys are assigned to `site`.
-    ///
-    /// # Errors
-    /// Where to send the command instead, if this node may not run it.
-    pub fn admit_assigned(
-        &self,
-        site: &Zone,
-        is_decision: bool,
-        now: Millis,
-    ) -> Result<HomePermit, NextHop> {
-        let hop = self.homes.hop_for_assigned(site, is_decision, now);
-        self.permit_after(hop, Scope::Assigned, now)
-    }
-
-    fn permit_after(&self, hop: NextHop, scope: Scope, now: Millis) -> Result<HomePermit, NextHop> {
-        match hop {
-            _ if self.homes.is_outdated(now) => Err(NextHop::Unknown),
-            NextHop::Here => self.permits[scope as usize].clone().ok_or(NextHop::Unknown),
+    pub fn admit(&self, now: Millis) -> Result<HomePermit, NextHop> {
+        match self.homes.next_hop(now) {
+            NextHop::Here => self.permit.clone().ok_or(NextHop::Wait),
             hop => Err(hop),
         }
     }
@@ -137,6 +98,11 @@ pub struct SitePort {
     /// The events for the Redis port. The channel is unbounded, but the Redis port empties it on
     /// the actors' thread, so the channel holds only the events of a few socket reads.
     pub events: mpsc::UnboundedSender<SiteEvent>,
+    /// The writes that this node's site has made in place of unreachable sites.
+    pub stand_ins: SharedValue<Clock>,
+    /// The owners to which the Redis port sends its requests; `None` while this node is not the
+    /// home. The actor sets this value.
+    pub serving: SharedValue<Option<ServingOwners>>,
     /// The memory budget for incoming messages while they are reassembled from chunks.
     pub budget: ResponseBudget,
     /// The size limit for a relayed request or response, in bytes.
@@ -175,17 +141,17 @@ pub enum SiteEvent {
     MessagePublished(Arc<RelayChannel>, RelayId, Bytes),
     /// A peer has sent a message about a blocked command, such as BLPOP.
     WaiterSignalled(Address, WaiterMessage),
-    /// A peer in this node's site has reported the writes that the site made while it ran another
-    /// site's commands in that site's place.
-    StandInsShared(Clock),
-    /// A peer has asked to take over the Redis commands of a scope (a class of keys), and this node
-    /// is ready to give those commands up. The Redis port must respond with this node's causal
-    /// history.
-    HomeReleased(Arc<RelayChannel>, RelayId, Scope),
-    /// A peer has handed over the Redis commands of a scope (a class of keys), and has sent its
-    /// causal history. The handover is complete once this node's Redis port has adopted that
-    /// history and replied.
-    HistoryReceived(Scope, RelayedHistory, Reply<()>),
+    /// A peer has reported the writes that its site made while it ran another site's commands in
+    /// that site's place. The flag is true if the peer belongs to this node's site.
+    StandInsShared(Clock, bool),
+    /// A new home asks what this node has. The Redis port must respond with its holdings.
+    Surveyed(Arc<RelayChannel>, RelayId),
+    /// This node has been elected. The Redis port must gather the site's writes, and then send
+    /// [`BeginServing`].
+    TermBegan(Arc<HomeTerm>),
+    /// A serving owner has failed before its last writes were confirmed. The site's causal history
+    /// must drop each of these writers' writes after the given timestamp.
+    WritesDropped(WriterCaps),
 }
 
 /// A peer's request to run commands.
@@ -199,7 +165,4 @@ pub struct RelayedCommands {
     pub message: RelayMessage,
     /// When the request arrived. The commands are dropped if the process is paused after this time.
     pub received_at: Millis,
-    /// True if the peer, as the home that is responsible for the commands, has delegated the
-    /// commands to this node because this node owns the commands' keys.
-    pub is_delegated: bool,
 }

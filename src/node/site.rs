@@ -13,7 +13,7 @@ use crate::config::Settings;
 use crate::core::redis::home::Homes;
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::relay::SiteMember;
-use crate::messages::causality::ReadHealth;
+use crate::messages::causality::{AwaitWrites, ReadHealth};
 use crate::messages::mailbox::{Edge, MailboxDepth};
 use crate::messages::peers::RelayOpened;
 use crate::messages::shared_value::SharedValue;
@@ -21,7 +21,7 @@ use crate::messages::site::SiteView;
 use crate::redis::Port;
 use crate::service::Router;
 use crate::service::site::SiteHandle;
-use crate::time::Uptime;
+use crate::time::LeaseClock;
 
 /// The channels between the other actors and `Site`.
 #[derive(Debug)]
@@ -29,6 +29,7 @@ pub(super) struct SiteInputs {
     pub(super) connections: mpsc::UnboundedReceiver<RelayOpened>,
     pub(super) topology: SharedValue<Topology>,
     pub(super) read_health: Edge<ReadHealth>,
+    pub(super) await_writes: Edge<AwaitWrites>,
 }
 
 /// A `Site` actor that has an address, and has not started.
@@ -36,24 +37,26 @@ pub(super) struct PendingSite {
     context: Context<Site>,
     depth: MailboxDepth,
     handle: SiteHandle,
+    has_global_keys: bool,
 }
 
 impl PendingSite {
-    /// Creates the actor's address and handle. Returns `None` if the node has no site or no Redis
-    /// port.
-    pub(super) fn new(settings: &Settings) -> Option<Self> {
+    /// Creates the actor's address and handle. Returns `None` if the node has no Redis port.
+    pub(super) fn new(settings: &Settings, clock: LeaseClock) -> Option<Self> {
         let homes = Homes::new(
             settings.address,
             member(settings)?,
             settings.replication.link_break_ms,
         )
-        .with_queues(&settings.redis_home);
+        .with_queues(&settings.redis_home)
+        .with_global_site(settings.redis_global_site.clone());
         let context = Context::<Site>::new();
         let depth = MailboxDepth::with_limit(settings.limits.mailbox_max);
         let handle = SiteHandle {
             view: SharedValue::new(SiteView::initial(homes)),
-            uptime: Uptime::starting(),
-            avoid_home: Edge::new(&context.address(), &depth),
+            clock,
+            begin_serving: Edge::new(&context.address(), &depth),
+            promote: Edge::new(&context.address(), &depth),
             leave_site: Edge::new(&context.address(), &depth),
             take_over: Edge::new(&context.address(), &depth),
         };
@@ -61,6 +64,7 @@ impl PendingSite {
             context,
             depth,
             handle,
+            has_global_keys: !settings.redis_global.is_empty(),
         })
     }
 
@@ -70,7 +74,7 @@ impl PendingSite {
 
     /// Starts the actor, and connects it to the other actors of `node` and to the Redis `port`.
     pub(super) fn start(self, node: &Node, port: &Arc<Port>, router: Router) {
-        let Some((inputs, port)) = node.site_inputs.take().zip(port.join_site(router)) else {
+        let Some(inputs) = node.site_inputs.take() else {
             return;
         };
         let metrics = node.handle().metrics();
@@ -79,8 +83,11 @@ impl PendingSite {
             view: self.handle.view,
             topology: inputs.topology,
             read_health: inputs.read_health,
-            port,
-            uptime: self.handle.uptime,
+            await_writes: inputs.await_writes,
+            port: port.join_site(router),
+            clock: self.handle.clock,
+            seed: node.seed,
+            has_global_keys: self.has_global_keys,
             metrics: metrics.clone(),
         };
         let address = turns::start(
@@ -104,8 +111,6 @@ fn member(settings: &Settings) -> Option<SiteMember> {
     let keeps_ports = Some(endpoint.1) == settings.redis_port;
     Some(SiteMember {
         site: settings.redis_site.clone()?,
-        has_global_keys: !settings.redis_global.is_empty(),
-        assigns_keys: !settings.redis_home.is_empty(),
         endpoint,
         sentinel_port: settings.redis_sentinel_port.filter(|_| keeps_ports),
     })

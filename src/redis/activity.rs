@@ -68,11 +68,13 @@ impl ActivityReport {
         clients.truncate(CLIENTS_MAX);
         clients.sort_unstable_by_key(|it| it.id);
         let slow = port.slow_log.latest(SlowLog::LENGTH_MAX);
-        let mut queue_prefixes = Vec::new();
-        if let Some(site) = &port.site {
-            queue_prefixes.extend(site.roles.assignments.prefixes().iter().map(str::to_owned));
-            queue_prefixes.extend(site.roles.global.iter().map(str::to_owned));
-        }
+        let roles = &port.site.roles;
+        let assigned = roles.assignments.prefixes();
+        let queue_prefixes = assigned
+            .iter()
+            .chain(roles.global.iter())
+            .map(str::to_owned)
+            .collect();
         let counts = &port.statistics;
         Self {
             uptime_ms: now_us / 1_000,

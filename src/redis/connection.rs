@@ -8,7 +8,7 @@
 //! then repeat the whole pipeline.
 //!
 //! Invariant: a write is acknowledged only once it is as durable as a write that the HTTP API has
-//! acknowledged.
+//! acknowledged, and the roster's owners have it.
 
 mod blocked;
 mod meter;
@@ -34,9 +34,9 @@ use super::commands::call::{Outcome, ReplicaWait};
 use super::exec::Executor;
 use super::exec::origin::{Origin, SEND_BYTES, SendTimer};
 use super::resp::output::Output;
+use super::site::replies;
 use super::state::shutdown::{self, StopDelay};
 use crate::core::clock::Clock;
-use crate::core::id::timestamp::Timestamp;
 
 /// Once a client has read nothing for this long, its unsent replies may grow beyond the size limit
 /// of one request.
@@ -80,7 +80,6 @@ pub(super) async fn serve(
         login_deadline: Instant::now() + arrival.login_time,
         request_deadline: None,
         stop: Stop::Awaited(closing),
-        flushed_upto: Timestamp::ZERO,
     };
     let result = connection.run().await;
     drop((connection, arrival.delay));
@@ -128,9 +127,6 @@ struct Connection<'a, S> {
     request_deadline: Option<Instant>,
 
     stop: Stop,
-    /// During a shutdown, the timestamp up to which this connection's writes have been sent to the
-    /// nearby replicas.
-    flushed_upto: Timestamp,
 }
 
 impl<S: ClientStream> Connection<'_, S> {
@@ -176,8 +172,6 @@ impl<S: ClientStream> Connection<'_, S> {
     /// check is made only if the pipeline has failed, or if the node is stopping and would close
     /// the connection next. It must precede the last replies, because input after those replies
     /// could be the client's next pipeline.
-    ///
-    /// During a shutdown, this method also flushes the pipeline's writes to the nearby replicas.
     async fn verify_end(&mut self) -> io::Result<()> {
         let is_closing = self.stop.deadline().is_some() && !self.session.is_queueing();
         if self.seems_at_end() && (is_closing || self.session.pipeline.has_failed()) {
@@ -191,12 +185,6 @@ impl<S: ClientStream> Connection<'_, S> {
                     .poll_receive(&mut self.session.queue.input, task)
             });
             timeout(limit, more).await.ok().transpose()?;
-        }
-        let context = &self.session.context;
-        let written = context.caller.written.highest();
-        if self.seems_at_end() && context.port.shutdown.has_begun() && written > self.flushed_upto {
-            self.flushed_upto = written;
-            shutdown::flush(context.store).await;
         }
         Ok(())
     }
@@ -281,7 +269,7 @@ impl<S: ClientStream> Connection<'_, S> {
             match outcome {
                 Outcome::AwaitsReplicas(wait) => Box::pin(self.await_replicas(wait)).await?,
                 Outcome::Blocked => Box::pin(self.serve_blocked()).await?,
-                Outcome::Unconfirmed => return Err(io::Error::other("the disk has failed")),
+                Outcome::Unconfirmed => return Err(io::Error::other("a reply is in doubt")),
                 _ => {}
             }
             if !self.session.queue.is_drained() && timer.is_due() {
@@ -321,7 +309,9 @@ impl<S: ClientStream> Connection<'_, S> {
 
     async fn confirm(&mut self) -> io::Result<()> {
         let context = &mut self.session.context;
-        let result = context.store.confirm(&mut context.caller).await;
+        let _ = replies::settle(context).await;
+        let result = replies::release(context).await;
+        self.session.close_after_outage();
         self.session.end_answer();
         result.map_err(io::Error::other)
     }

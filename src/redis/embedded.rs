@@ -51,7 +51,7 @@ impl EmbeddedPort {
         run: u64,
         settings: &Settings,
         new_router: impl Fn() -> Router + Clone + 'static,
-        site: Option<SiteHandle>,
+        site: SiteHandle,
     ) -> Self {
         super::random::reseed(run);
         let limit = settings.limits.bodies_max_bytes;
@@ -111,10 +111,9 @@ impl EmbeddedPort {
         ([127, 0, 0, 1], u16::from_le_bytes([low, high])).into()
     }
 
-    /// Stops the Redis port as in a planned shutdown. The node itself must stop only afterwards. If
-    /// a `Succession` is returned, the node must first use it to hand its writes to another
-    /// replica.
-    pub async fn stop(&self) -> Option<Succession> {
+    /// Stops the Redis port as in a planned shutdown. The node itself must stop only afterwards. It
+    /// must first use the `Succession` to hand its writes to another replica.
+    pub async fn stop(&self) -> Succession {
         let router = (self.new_router)();
         let succession = self.port.prepare_stop(router.handle()).await;
         self.port.stop(router, || self.is_open.set(false)).await;
@@ -133,8 +132,16 @@ impl EmbeddedPort {
     ///
     /// Fails if the node refuses the takeover.
     pub async fn take_over(&self, lost: &Zone) -> Result<(), ServiceError> {
-        let site = self.port.state.site.as_ref().map(|it| &it.handle);
-        site::take_over(site, lost).await.map(drop)
+        site::take_over(Some(self.site()), lost).await.map(drop)
+    }
+
+    /// Makes this node its site's home, as `causet promote` does.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node refuses the promotion.
+    pub async fn promote(&self) -> Result<(), ServiceError> {
+        site::promote(Some(self.site())).await.map(drop)
     }
 
     /// Ends all connections at once, as a crash would.
@@ -143,20 +150,18 @@ impl EmbeddedPort {
         self.tasks.take().iter().for_each(JoinHandle::abort);
     }
 
-    /// True if the node fails `/ready?linked` for lack of links.
+    /// True if the node fails `/ready?linked` for lack of a home.
     pub fn is_cut_off(&self) -> bool {
-        let mut site = self.port.state.site.iter();
-        site.any(|it| it.handle.read(|view, now| view.homes.is_cut_off(now)))
+        self.site().read(|view, now| !view.homes.has_home(now))
     }
 
     /// Returns the node that this node regards as the home of `scope`: the one that runs the Redis
     /// commands for that scope's keys.
     pub fn home(&self, scope: Scope) -> Option<Address> {
-        self.port
-            .state
-            .site
-            .as_ref()?
-            .handle
-            .read(|view, _| view.homes.home(scope))
+        self.site().read(|view, _| view.homes.home(scope))
+    }
+
+    fn site(&self) -> &SiteHandle {
+        &self.port.state.site.handle
     }
 }

@@ -47,6 +47,7 @@ use super::resp::error::{CommandError, CommandResult};
 use super::resp::output::Output;
 use super::state::PortState;
 use super::state::client::ClientState;
+use super::state::held::HeldReplies;
 use super::state::pace::Pace;
 use super::state::usage::Usage;
 use super::state::watches::Watches;
@@ -71,7 +72,7 @@ pub(crate) fn start_series(metrics: &Metrics, port: u16) {
         .set(port.into());
     metrics.redis_connections.with_label_values::<&str>(&[]);
     metrics.redis_slow_commands.with_label_values::<&str>(&[]);
-    command_counters(metrics, false);
+    command_counters(metrics);
     for code in CommandError::CODES {
         metrics.redis_errors.with_label_values(&[code]);
     }
@@ -85,9 +86,9 @@ pub(crate) fn start_series(metrics: &Metrics, port: u16) {
     }
 }
 
-fn command_counters(metrics: &Metrics, has_site: bool) -> Vec<Option<IntCounter>> {
+fn command_counters(metrics: &Metrics) -> Vec<Option<IntCounter>> {
     let counter = |Row { spec, .. }| {
-        let is_served = spec.refusal(has_site).is_none();
+        let is_served = spec.refusal().is_none();
         is_served.then(|| {
             metrics
                 .redis_commands
@@ -195,9 +196,6 @@ enum Within<'r> {
 pub(crate) struct Executor {
     pub(crate) port: Arc<PortState>,
     pub(crate) store: NodeSession,
-    /// Like `store`, but for the global keys, which all sites share. It tracks the causal
-    /// dependencies of those keys separately, in [`PortState::global_metadata`].
-    pub(crate) global_store: NodeSession,
 
     pub(crate) key_locks: Arc<KeyLocks>,
     /// The signatures of the commands that this node serves.
@@ -214,18 +212,13 @@ pub(crate) struct Executor {
 
 impl Executor {
     pub(crate) fn new(port: Arc<PortState>, key_locks: Arc<KeyLocks>, router: Router) -> Self {
-        let mut store = NodeSession::new(router, port.metadata.clone());
-        let has_site = port.site.is_some();
-        if let Some(site) = &port.site {
-            store.serve_site(site.handle.clone());
-        }
-        let served = table::rows().filter(|it| it.spec.refusal(has_site).is_none());
+        let store = NodeSession::new(router, port.metadata.clone());
+        let served = table::rows().filter(|it| it.spec.refusal().is_none());
         Self {
             signatures: served.map(|it| it.spec.signature).collect(),
             long_work: Mutex::new(()),
-            counters: command_counters(store.handle().metrics(), has_site),
+            counters: command_counters(store.handle().metrics()),
             latencies: table::rows().map(|_| OnceCell::new()).collect(),
-            global_store: store.with_history(port.global_metadata.clone()),
 
             port,
             key_locks,
@@ -254,7 +247,7 @@ impl Executor {
             home: None,
             next_expiry: NextExpiry::None,
             has_patient_sender: false,
-            may_close: true,
+            held: HeldReplies::default(),
             was_delayed: Rc::default(),
         }
     }
@@ -310,6 +303,9 @@ impl Executor {
                 }
             }
         }
+        for command in unit.commands() {
+            command.check_replicas(context)?;
+        }
         if unit.is_group(context) {
             return Box::pin(group::execute(self, context, unit, origin, diversion)).await;
         }
@@ -364,7 +360,7 @@ impl Executor {
                 key_locks.hashes(&command.keys),
                 command.is_exclusive(context),
             ),
-            Unit::Run(run) => (key_locks.hashes(run.keys()), run.is_exclusive(context)),
+            Unit::Run(run) => (key_locks.hashes(run.keys()), run.is_exclusive()),
             Unit::Transaction(..) => (key_locks.hashes(unit.keys(context)), true),
         };
         let kind = if is_exclusive {
@@ -415,8 +411,14 @@ impl Executor {
         context.counts_lookups = command.spec().counts_lookups(command.usage);
         let start = context.out.mark();
         let mut repeats = Repeats::default();
+        // A script's calls have had no check yet. Its later writes must not fail for this reason.
+        if context.script.is_some() && !context.has_had_effect() {
+            command.check_replicas(context)?;
+        }
+        command.mark_writes(context);
         loop {
             let result = self.attempt(context, command, within).await;
+            command.check_reads(context);
             let Err(error) = result else {
                 return result;
             };
@@ -475,7 +477,7 @@ impl Executor {
             counter.inc();
         }
         if command.spec().signature.name == "LRANGE"
-            && let (Some(site), Some(key)) = (&self.port.site, command.keys.first())
+            && let Some(key) = command.keys.first()
         {
             let bound = |index| {
                 str::from_utf8(command.request.argument(index))
@@ -484,7 +486,7 @@ impl Executor {
                     .ok()
             };
             if let (Some(first), Some(last)) = (bound(2), bound(3)) {
-                site.hazards.record_range(key, [first, last]);
+                self.port.site.hazards.record_range(key, [first, last]);
             }
         }
     }

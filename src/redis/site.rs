@@ -1,10 +1,12 @@
 //! Runs each command at its *home*: the one node of a site that runs the site's Redis commands
-//! (ADR 48). The `Site` actor chooses the homes.
+//! (ADR 48). The `Site` actor elects the homes.
 //!
 //! | module | job |
 //! |---|---|
 //! | `dispatch` | runs a command here, or has its home run it |
 //! | `relay` | the search for the home, and the message to it |
+//! | `replies` | the wait of a home's replies for its lease and for copies |
+//! | `accession` | the preparation of a new home |
 //! | `delegation` | the commands that a home passes on to an owner of their keys |
 //! | `delays` | the waits for a long transaction or script, and for the cooldown after it |
 //! | `hosting`, `threads` | the commands that peers relay, and the threads that run them |
@@ -13,6 +15,7 @@
 //! | `waiters` | the wake-ups of blocked commands |
 //! | `gauges` | the metrics of scripts and subscribers |
 
+mod accession;
 mod arrivals;
 mod delays;
 mod delegation;
@@ -21,21 +24,12 @@ pub(crate) mod events;
 mod gauges;
 mod hosting;
 mod relay;
+pub(crate) mod replies;
 pub(crate) mod threads;
 pub(super) mod waiters;
 
 use std::time::Duration;
 
-use super::exec::Executor;
-use super::state::site::SiteState;
 use crate::core::redis::home::TICK_MS;
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
-
-fn site_of(executor: &Executor) -> &SiteState {
-    executor
-        .port
-        .site
-        .as_ref()
-        .expect("only a port with a site gets its events")
-}

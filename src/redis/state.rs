@@ -7,6 +7,7 @@ pub(crate) mod command_totals;
 mod delegated;
 pub(crate) mod foreign_watches;
 pub(crate) mod hazards;
+pub(crate) mod held;
 pub(crate) mod home_link;
 pub(crate) mod listings;
 pub(crate) mod long_groups;
@@ -40,10 +41,7 @@ use super::resp::parser::RequestLimits;
 use super::resp::request::ARGUMENT_WEIGHT;
 use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::{Limits, Settings};
-use crate::core::clock::Clock;
-use crate::core::id::Scope;
 use crate::core::roles::KeyRoles;
-use crate::core::wire::relay::RelayedHistory;
 use crate::redis::random;
 use crate::security::Security;
 use crate::service::site::SiteHandle;
@@ -61,19 +59,15 @@ const ITEMS_MAX: usize = 1 << 20;
 pub(crate) struct PortState {
     pub(crate) limits: Limits,
     pub(crate) roles: KeyRoles,
-    pub(crate) site: Option<SiteState>,
+    pub(crate) site: SiteState,
     pub(crate) has_directory: bool,
     pub(crate) security: Security,
     pub(crate) bodies: BodyBudget,
     pub(crate) responses: ResponseBudget,
     pub(crate) metadata: SharedMetadata,
-    /// The causal history of the commands on global keys, which all sites share. It is kept
-    /// separate because it includes other sites' writes, for which this site's own commands must
-    /// not wait.
-    pub(crate) global_metadata: SharedMetadata,
     /// The causal history of the commands on keys that are assigned to other sites. It is kept
     /// separate so that this site's own commands do not wait for those sites' writes.
-    assigned_metadata: SharedMetadata,
+    pub(crate) assigned_metadata: SharedMetadata,
     pub(crate) delegated: DelegatedHistories,
     pub(crate) long_groups: LongGroups,
     pub(crate) times: DistinctTimes,
@@ -103,19 +97,18 @@ impl PortState {
         security: Security,
         bodies: BodyBudget,
         responses: ResponseBudget,
-        site: Option<SiteHandle>,
+        site: SiteHandle,
     ) -> Self {
         let uptime = Uptime::starting();
         Self {
             limits: settings.limits,
             roles: settings.key_roles(),
-            site: site.map(|it| SiteState::new(it, settings, run)),
+            site: SiteState::new(site, settings, run),
             has_directory: settings.storage.data_dir.is_some(),
             security,
             bodies,
             responses,
             metadata: SharedMetadata::default(),
-            global_metadata: SharedMetadata::for_global_keys(),
             assigned_metadata: SharedMetadata::default(),
             delegated: DelegatedHistories::default(),
             long_groups: LongGroups::default(),
@@ -133,27 +126,6 @@ impl PortState {
             cursors: Mutex::new(Cursors::new(random::any())),
             latest_client_id: AtomicU64::new(0),
         }
-    }
-
-    pub(crate) fn metadata_of(&self, scope: Scope) -> &SharedMetadata {
-        match scope {
-            Scope::Site => &self.metadata,
-            Scope::Global => &self.global_metadata,
-            Scope::Assigned => &self.assigned_metadata,
-        }
-    }
-
-    /// Merges a peer's causal history into this node's history. The peer has sent it with commands
-    /// for `scope`.
-    pub(crate) fn import(&self, scope: Scope, mut history: RelayedHistory) {
-        let adopts = |site: &SiteState| {
-            site.handle
-                .read(|view, _| view.homes.adopts_decisions(scope))
-        };
-        if !history.decided.is_empty() && !self.site.iter().all(adopts) {
-            history.decided = Clock::default();
-        }
-        self.metadata_of(scope).import(scope, &history);
     }
 
     pub(crate) fn cursors(&self) -> MutexGuard<'_, Cursors> {

@@ -131,18 +131,22 @@ pub fn serve(
         .max_concurrent_connections(limits.total().div_ceil(limits.workers))
         .disable_signals();
     let (inline, transfers) = InlineThread::with_places(limits.inline);
-    let redis = listeners.redis.as_ref().map(|_| {
-        let security = shared.security.clone();
-        let state = redis::PortState::new(
-            rand::random(),
-            settings,
-            security,
-            shared.client_bodies.clone(),
-            shared.responses.clone(),
-            shared.site.clone(),
-        );
-        Arc::new(redis::Port::new(state, inline.places()))
-    });
+    let redis = listeners
+        .redis
+        .as_ref()
+        .and(shared.site.clone())
+        .map(|site| {
+            let security = shared.security.clone();
+            let state = redis::PortState::new(
+                rand::random(),
+                settings,
+                security,
+                shared.client_bodies.clone(),
+                shared.responses.clone(),
+                site,
+            );
+            Arc::new(redis::Port::new(state, inline.places()))
+        });
     shared.redis = redis.clone().map(|port| port as _);
     let parts = ServiceParts {
         redis: redis.clone(),

@@ -8,16 +8,20 @@ use tokio::time::timeout;
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::Millis;
-use crate::core::id::{Address, Scope, Zone};
-use crate::core::redis::home::TakeoverRefusal;
+use crate::core::id::Zone;
+use crate::core::redis::home::{PromotionRefusal, TakeoverRefusal};
+use crate::core::wire::election::Term;
+use crate::core::wire::relay::Condition;
 use crate::messages::mailbox::Edge;
 pub(crate) use crate::messages::relay_channel::{CallbackRequest, RelayChannel, RelayFailure};
 use crate::messages::shared_value::SharedValue;
-use crate::messages::site::{AvoidHome, LeaveSite, TakeOver};
-pub(crate) use crate::messages::site::{
-    HomePermit, RelayedCommands, SiteEvent, SitePort, SiteView,
-};
-use crate::time::Uptime;
+use crate::messages::site::{BeginServing, LeaveSite, Promote, TakeOver};
+pub(crate) use crate::messages::site::{RelayedCommands, SiteEvent, SitePort, SiteView};
+pub(crate) use crate::messages::term::{HomePermit, HomeTerm, KeyMarks};
+use crate::time::LeaseClock;
+
+/// The longest wait for a promoted node to take commands. It may first catch up with other sites.
+const PROMOTION_TIME: Duration = Duration::from_secs(15);
 
 /// After taking over another site's job queues, a node waits this long for the other nodes of its
 /// own site to confirm the take-over.
@@ -29,8 +33,9 @@ const SHARING_TIME: Duration = Duration::from_secs(3);
 pub struct SiteHandle {
     pub(crate) view: SharedValue<SiteView>,
     /// The monotonic clock to which the times in `view` refer.
-    pub(crate) uptime: Uptime,
-    pub(crate) avoid_home: Edge<AvoidHome>,
+    pub(crate) clock: LeaseClock,
+    pub(crate) begin_serving: Edge<BeginServing>,
+    pub(crate) promote: Edge<Promote>,
     pub(crate) leave_site: Edge<LeaveSite>,
     pub(crate) take_over: Edge<TakeOver>,
 }
@@ -39,7 +44,7 @@ impl SiteHandle {
     pub(crate) fn read<T>(&self, query: impl FnOnce(&SiteView, Millis) -> T) -> T {
         // The time is read before the view. In the other order, a delay between the two reads would
         // make the view look outdated, as if the whole process had been paused.
-        let now = self.uptime.now();
+        let now = self.clock.now();
         query(&self.view.get(), now)
     }
 
@@ -47,24 +52,22 @@ impl SiteHandle {
     /// its state, which it does at least once per tick.
     pub(crate) async fn until(&self, condition: impl Fn(&SiteView, Millis) -> bool) {
         self.view
-            .wait_for(|view| condition(view, self.uptime.now()))
+            .wait_for(|view| condition(view, self.clock.now()))
             .await;
     }
 
-    /// Stops sending commands that cannot grant a lock to the node `home` for a while; see
-    /// [`AvoidHome`].
-    pub(crate) async fn avoid(&self, scope: Scope, home: Address) {
-        let (reply, done) = oneshot::channel();
-        self.avoid_home.tell(AvoidHome { scope, home, reply });
-        let _ = done.await;
+    /// Lets this node take commands as the home of `term`; see [`BeginServing`].
+    pub(crate) fn begin_serving(&self, term: Term) {
+        self.begin_serving.tell(BeginServing { term });
     }
 
-    /// Makes this node stop being a home (the node that runs a site's Redis commands), and waits
-    /// for the handover; see [`LeaveSite`].
+    /// Makes this node leave its site's roster and hand over, and waits until it has.
     pub(crate) async fn leave(&self) {
-        let (reply, done) = oneshot::channel();
-        self.leave_site.tell(LeaveSite { reply });
-        let _ = done.await;
+        self.leave_site.tell(LeaveSite);
+        self.until(|view, _| {
+            view.homes.report().condition == Condition::Stopping && view.homes.has_left()
+        })
+        .await;
     }
 }
 
@@ -92,10 +95,29 @@ pub(crate) async fn take_over(
     })
 }
 
-/// True if a load balancer should prefer the other nodes, because this one lacks links.
+/// Makes this node the home of its site without an election, and returns the site's name.
+pub(crate) async fn promote(site: Option<&SiteHandle>) -> Result<Zone, ServiceError> {
+    let handle = site.ok_or(PromotionRefusal::NoPort)?;
+    let (reply, result) = oneshot::channel();
+    handle.promote.offer(Promote { reply })?;
+    result.await.or(Err(ServiceError::ActorStopped))??;
+    let has_result = handle.until(|view, _| {
+        let result = view.homes.promotion();
+        result.is_some_and(|it| it.is_err() || view.homes.report().home_term.is_some())
+    });
+    let _ = timeout(PROMOTION_TIME, has_result).await;
+    handle.read(|view, _| {
+        view.homes.promotion().unwrap_or(Ok(()))?;
+        view.homes.accession().ok_or(PromotionRefusal::Unfit)?;
+        Ok(view.homes.site().clone())
+    })
+}
+
+/// True if a load balancer should prefer the other nodes. A node with a Redis port then has no
+/// home, and any other node has no link.
 pub(crate) fn is_cut_off(node: &NodeHandle, site: Option<&SiteHandle>) -> bool {
     match site {
-        Some(site) => site.read(|view, now| view.homes.is_cut_off(now)),
+        Some(site) => site.read(|view, now| !view.homes.has_home(now)),
         None => node.topology().has_lost_all_links(),
     }
 }

@@ -1,4 +1,4 @@
-//! Delays the graceful shutdown of a node with `--redis-site` until another owner of the shard has
+//! Delays the graceful shutdown of a node with a Redis port until another owner of the shard has
 //! this node's writes (protocol §27).
 //!
 //! Redis clients skip the writes of a node that is down. If the link to the next owner has a
@@ -49,6 +49,13 @@ impl Succession {
         }
     }
 
+    /// Waits until the roster has a node that can take this one's place, if the site has such a
+    /// node. This node keeps serving meanwhile.
+    pub(crate) async fn await_replacement(&self) {
+        let is_replaced = (self.site).until(|view, now| !view.homes.awaits_replacement(now));
+        let _ = timeout_at(self.deadline, is_replaced).await;
+    }
+
     /// Waits until another owner gets this node's writes within `LAG_MAX` plus a round trip. The
     /// node keeps serving meanwhile.
     pub(crate) async fn await_short_lag(&self) {
@@ -56,7 +63,7 @@ impl Succession {
         let lag_max = LAG_MAX + Duration::from_millis(distance.round_trip_ms());
         loop {
             let began_at = Instant::now();
-            let written = self.site.read(|view, _| view.homes.last_written());
+            let written = self.site.read(|view, _| view.homes.health().last_written);
             if !self.await_writes(written).await || began_at.elapsed() <= lag_max {
                 return;
             }
@@ -106,7 +113,8 @@ impl Succession {
     }
 
     fn has_staying_peer(&self) -> bool {
-        self.site.read(|view, _| view.homes.has_staying_peer())
+        self.site
+            .read(|view, _| view.homes.peers.has_staying_peer())
     }
 
     fn has_other_owner(&self) -> bool {

@@ -4,6 +4,7 @@
 use actix::{Context, Handler};
 
 use super::Causality;
+use crate::core::replica::ReplicaHealth;
 use crate::messages::causality::{ReadCatchUp, ReadHealth};
 use crate::messages::mailbox::Mail;
 
@@ -23,8 +24,11 @@ impl Handler<Mail<ReadHealth>> for Causality {
 
     fn handle(&mut self, mail: Mail<ReadHealth>, _: &mut Context<Self>) {
         let ReadHealth { reply } = mail.open();
-        let is_in_long_span = self.spans.long_spans().is_open();
-        let wall_ms = self.parts.wall.now_ms();
-        let _ = reply.send(self.replica.health(is_in_long_span, wall_ms, self.now()));
+        let spans = self.spans.long_spans();
+        let _ = reply.send(ReplicaHealth {
+            is_in_long_span: spans.is_open(),
+            is_cooling: spans.cooldown_us(self.parts.uptime.now_us()) > 0,
+            ..self.replica.health(self.now())
+        });
     }
 }

@@ -19,23 +19,29 @@ const QUEUED_FRAMES_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct RelayChannels {
     outgoing: mpsc::Receiver<RelayFrame>,
+    urgent: mpsc::UnboundedReceiver<RelayFrame>,
     incoming: mpsc::UnboundedSender<RelayFrame>,
 }
 
 impl RelayChannels {
     /// Creates the channels for a new connection, and sends their other ends to the Redis `port`.
-    /// Returns `None` if `port` is closed, which is the case if the node runs without
-    /// `--redis-site`.
+    /// Returns `None` if `port` is closed, which is the case if the node has no Redis port.
     pub(super) fn open(peer: Address, port: &mpsc::UnboundedSender<RelayOpened>) -> Option<Self> {
         let (sender, outgoing) = mpsc::channel(QUEUED_FRAMES_MAX);
         let (incoming, receiver) = mpsc::unbounded_channel();
+        let (urgent_sender, urgent) = mpsc::unbounded_channel();
         let opened = RelayOpened {
             peer,
+            urgent: Some(urgent_sender),
             outgoing: sender,
             incoming: receiver,
         };
         port.send(opened).ok()?;
-        Some(Self { outgoing, incoming })
+        Some(Self {
+            outgoing,
+            urgent,
+            incoming,
+        })
     }
 
     pub(super) fn deliver(&self, frame: RelayFrame) {
@@ -45,6 +51,9 @@ impl RelayChannels {
 
     /// Moves queued frames from the Redis port to `session`, for as long as the session has room.
     pub(super) fn poll(&mut self, session: &mut LinkSession, context: &mut Context<'_>) {
+        while let Poll::Ready(Some(frame)) = self.urgent.poll_recv(context) {
+            session.send_relay(frame);
+        }
         while session.takes_relay()
             && let Poll::Ready(Some(frame)) = self.outgoing.poll_recv(context)
         {

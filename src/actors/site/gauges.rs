@@ -1,6 +1,8 @@
 //! Logs and exports which nodes are this node's homes, the nodes that run its Redis commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::core::wire::election::Roster;
 
 use crate::core::Millis;
 use crate::core::id::{Address, Scope, Zone};
@@ -18,14 +20,19 @@ pub(super) struct HomeGauges {
     /// `shown` is `None`, but its entry here keeps the previous home.
     latest: [Option<Address>; 2],
     detours: Vec<Address>,
+    has_global_keys: bool,
+    /// This home's roster and absent nodes, and whether the site is protected; `None` if this node
+    /// is not the home.
+    roster: Option<(Roster, BTreeSet<Address>, bool)>,
+    old_peer: Option<Address>,
     /// For each other site whose job queues are unreachable or have been taken over, the state that
     /// was last reported: "out of reach" or "taken over".
     lost_queues: BTreeMap<Zone, &'static str>,
 }
 
 impl HomeGauges {
-    pub(super) fn new(metrics: Metrics) -> Self {
-        for scope in Scope::CHOSEN {
+    pub(super) fn new(metrics: Metrics, has_global_keys: bool) -> Self {
+        for scope in Scope::ALL {
             metrics
                 .redis_home_changes
                 .with_label_values(&[scope.name()]);
@@ -36,19 +43,27 @@ impl HomeGauges {
             shown: [None; 2],
             latest: [None; 2],
             detours: Vec::new(),
+            has_global_keys,
+            roster: None,
+            old_peer: None,
             lost_queues: BTreeMap::new(),
         }
     }
 
     pub(super) fn update(&mut self, homes: &Homes, now: Millis) {
         self.show_lost_queues(homes, now);
-        for scope in Scope::CHOSEN {
+        self.show_roster(homes);
+        self.show_readiness(homes, now);
+        for scope in Scope::ALL
+            .into_iter()
+            .take(1 + usize::from(self.has_global_keys))
+        {
             if homes.home(scope) != self.shown[scope as usize] {
                 self.show(scope, homes.home(scope));
             }
         }
-        if homes.detours().ne(self.detours.iter().copied()) {
-            self.detours = homes.detours().collect();
+        if homes.peers.detours().ne(self.detours.iter().copied()) {
+            self.detours = homes.peers.detours().collect();
             self.metrics.redis_detour.reset();
             for peer in &self.detours {
                 self.metrics
@@ -57,11 +72,65 @@ impl HomeGauges {
                     .set(1);
             }
         }
-        let is_healthy = homes.report().seniority.condition == Condition::Healthy;
+        let is_healthy = homes.report().condition == Condition::Healthy && homes.is_on_roster();
         self.metrics
             .redis_healthy
             .with_label_values::<&str>(&[])
             .set(is_healthy.into());
+    }
+
+    fn show_readiness(&mut self, homes: &Homes, now: Millis) {
+        let has_home = self.metrics.redis_has_home.with_label_values::<&str>(&[]);
+        has_home.set(homes.has_home(now).into());
+        if std::mem::replace(&mut self.old_peer, homes.old_peer()) == self.old_peer {
+            return;
+        }
+        let gauges = &self.metrics.redis_old_peer;
+        gauges.reset();
+        if let Some(peer) = self.old_peer {
+            gauges.with_label_values(&[peer.to_string()]).set(1);
+            log::warn!("the Redis port refuses data commands until {peer} is upgraded from 0.7.0");
+        }
+    }
+
+    fn show_roster(&mut self, homes: &Homes) {
+        let record = homes.record().filter(|_| homes.accession().is_some());
+        // A change shows once it is complete, when the former roster has become the new one.
+        let record = record.filter(|it| it.number > 0 || it.former == it.roster);
+        let roster = record.map(|it| (it.former.clone(), it.absent.clone(), homes.is_protected()));
+        if std::mem::replace(&mut self.roster, roster) == self.roster {
+            return;
+        }
+        let metrics = &self.metrics;
+        metrics.redis_roster.reset();
+        metrics.redis_protected.reset();
+        metrics.redis_absent_node.reset();
+        let Some((roster, absent, is_protected)) = &self.roster else {
+            return;
+        };
+        let mut names = Vec::new();
+        for voter in roster.voters() {
+            let role = if Some(voter) == roster.witness {
+                "witness"
+            } else {
+                "member"
+            };
+            let node = voter.address.to_string();
+            metrics
+                .redis_roster
+                .with_label_values(&[&node, role])
+                .set(1);
+            names.push(format!("{node} ({role})"));
+        }
+        log::info!("the roster of the Redis port is {}", names.join(", "));
+        let protected = metrics.redis_protected.with_label_values::<&str>(&[]);
+        protected.set((*is_protected).into());
+        for node in absent {
+            metrics
+                .redis_absent_node
+                .with_label_values(&[node.to_string()])
+                .set(1);
+        }
     }
 
     fn show_lost_queues(&mut self, homes: &Homes, now: Millis) {

@@ -2,14 +2,16 @@
 //!
 //! The node session is the one causal client that all Redis connections of a node share. The
 //! session skips the writes that will not arrive soon. It does so by giving their writer a *cap*: a
-//! request waits only for that writer's writes up to the cap.
+//! request waits only for that writer's writes up to the cap. The site's own writes are never capped,
+//! and are skipped only if no running node has them.
+
+use std::sync::Arc;
 
 use super::overdue::{OverdueWriters, UnadoptedWrites};
 use crate::core::Millis;
 use crate::core::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{ShardRange, WriteId, Writer};
-use crate::core::id::{Address, Scope};
+use crate::core::id::writer::Writer;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::{Backlog, Waiver, WriterCaps};
 use crate::core::write::Dependencies;
@@ -23,21 +25,12 @@ const BACKLOG_VALID_MS: Millis = 100;
 #[derive(Debug, Default)]
 pub(crate) struct ClientHistory {
     pub(crate) metadata: Metadata,
-    /// The session's own writes, except those for which it has stopped waiting.
+    /// The site's own writes, while this node is the home or runs commands for one.
     pub(crate) written: Clock,
     pub(crate) overdue: OverdueWriters,
     pub(crate) unadopted: UnadoptedWrites,
-    /// True if the session waits even for writes that a link is withholding. This flag is set for
-    /// the session of the global keys.
-    pub(crate) awaits_withheld: bool,
-    /// The time since which this node has lacked some of the session's dependencies, although
-    /// another owner has those writes.
-    pub(crate) lagging_since: Option<Millis>,
     /// The last time at which an owner refused a write because the owner's store was full.
     pub(crate) store_full_at: Option<Millis>,
-    /// For each scope, the writes made by that scope's decisions (commands that can grant a lock).
-    /// Most stable writes, which all replicas have, are left out.
-    decided: [Clock; Scope::ALL.len()],
     backlog: Backlog,
     backlog_valid_until: Millis,
 }
@@ -46,8 +39,6 @@ pub(crate) struct ClientHistory {
 #[derive(Debug)]
 pub(crate) struct SessionAttempt<'a> {
     pub(crate) deps: &'a Dependencies,
-    /// The scope of the command if it is a decision, a command that can grant a lock.
-    pub(crate) decides: Option<Scope>,
     /// The writers whose writes did not arrive while earlier attempts of this request waited.
     pub(crate) given_up: &'a WriterCaps,
     pub(crate) is_last: bool,
@@ -66,14 +57,15 @@ impl ClientHistory {
         attempt: &SessionAttempt<'_>,
         now: Millis,
     ) -> WriterCaps {
-        let SessionAttempt { deps, decides, .. } = *attempt;
-        if decides == Some(Scope::Site) {
-            self.forgo_decisions(&waiver.missing);
-        }
-        let given_up = self.sparing_decisions(decides, attempt.given_up.clone());
+        let deps = attempt.deps;
+        let is_waived = |writer: &Writer, own| waiver.missing.clock.get(writer) >= own;
+        self.written.retain(|writer, own| !is_waived(writer, own));
+        let given_up = self.sparing_own_writes(attempt.given_up.clone());
         waiver.skip(&given_up, deps);
-        self.give_up(&waiver.missing, now);
-        let mut skipped = self.sparing_decisions(decides, self.caps());
+        if !waiver.missing.is_empty() {
+            self.overdue.record(&waiver.missing, now);
+        }
+        let mut skipped = self.sparing_own_writes(self.caps());
         skipped.extend(given_up);
         waiver.skip(&skipped, deps);
         // On the last attempt of a transaction that has already written, skip `deps.base` (the
@@ -87,50 +79,22 @@ impl ClientHistory {
         skipped
     }
 
-    /// Records that a request skips `missing`, because the writers of those writes are down or
-    /// overdue.
-    fn give_up(&mut self, missing: &Dependencies, now: Millis) {
-        if !missing.is_empty() {
-            self.overdue.record(missing, now);
-            self.written
-                .retain(|writer, own| missing.clock.get(writer) < own);
-        }
+    /// Drops each writer's writes after its timestamp in `caps`, because the site has given them up.
+    pub(crate) fn drop_writes(&mut self, caps: &WriterCaps) {
+        let lower = |clock: &mut Clock| {
+            let capped = |(writer, at): (Writer, Timestamp)| {
+                (writer, caps.get(&writer).map_or(at, |cap| at.min(*cap)))
+            };
+            *clock = clock.iter().map(capped).collect();
+        };
+        lower(&mut self.written);
+        lower(&mut Arc::make_mut(&mut self.metadata.deps).clock);
     }
 
-    /// Records `writes` as made by decisions in `scope`. The session's metadata must already
-    /// include these writes.
-    pub(crate) fn add_decided(
-        &mut self,
-        scope: Scope,
-        writes: impl IntoIterator<Item = (Writer, Timestamp)>,
-    ) {
-        let decided = &mut self.decided[scope as usize];
-        for (writer, timestamp) in writes {
-            decided.raise(writer, timestamp);
-        }
-        decided.retain(|writer, _| self.metadata.deps.clock.get(writer) > Timestamp::ZERO);
-    }
-
-    /// Records that a decision (a command that can grant a lock) in the site's scope skips the
-    /// writes in `missing`, because their writers are down. Later decisions then do not wait for
-    /// those writes either, even when their writers return.
-    fn forgo_decisions(&mut self, missing: &Dependencies) {
-        self.decided[Scope::Site as usize]
-            .retain(|writer, _| missing.clock.get(writer) == Timestamp::ZERO);
-    }
-
-    pub(crate) fn decided(&self, scope: Scope) -> &Clock {
-        &self.decided[scope as usize]
-    }
-
-    /// Raises the limits in `caps`, so that a new decision (a command that can grant a lock) waits
-    /// for all writes of earlier decisions in `scope`. Returns `caps` unchanged if `scope` is
-    /// `None`.
-    fn sparing_decisions(&self, scope: Option<Scope>, mut caps: WriterCaps) -> WriterCaps {
-        if let Some(scope) = scope {
-            for (writer, cap) in &mut caps {
-                *cap = self.decided(scope).get(writer).max(*cap);
-            }
+    /// Raises the limits in `caps`, so that a request waits for all of the site's own writes.
+    fn sparing_own_writes(&self, mut caps: WriterCaps) -> WriterCaps {
+        for (writer, cap) in &mut caps {
+            *cap = self.written.get(writer).max(*cap);
         }
         caps
     }
@@ -139,13 +103,6 @@ impl ClientHistory {
     /// withholds writes.
     pub(crate) fn has_backlog(&self) -> bool {
         !(self.backlog.caps.is_empty() && self.backlog.withholding.is_empty())
-    }
-
-    pub(crate) fn is_withholding(&self, peer: Address) -> bool {
-        self.backlog
-            .withholding
-            .iter()
-            .any(|it| it.address() == peer)
     }
 
     pub(crate) fn needs_backlog(&self, now: Millis) -> bool {
@@ -161,66 +118,15 @@ impl ClientHistory {
         self.backlog_valid_until = now + BACKLOG_VALID_MS;
     }
 
-    /// Returns the writer that is most likely to have all the session's writes in `shard`. The
-    /// first choice is a [stand-in](Self::is_stand_in), a writer that has writes of the session
-    /// which the nearest owners lack. Next comes a writer at one of the healthy nodes in `fit`, and
-    /// then the writer of the latest write. The latest write alone proves little: during a repair,
-    /// an owner can accept a write in one slot while it lacks earlier writes in another slot.
-    pub(crate) fn best_writer(&self, shard: ShardRange, fit: &[Address]) -> Option<Writer> {
-        let in_shard = self
-            .written
-            .write_ids()
-            .filter(|it| it.writer.range == shard);
-        let is_fit = |writer: Writer| fit.contains(&writer.member.address());
-        let best = in_shard.max_by_key(|it| (self.is_stand_in(&it.writer), is_fit(it.writer), *it));
-        best.map(|it| it.writer)
-    }
-
-    /// Returns the node among `owners` that has made the session's latest dependency in `shard`.
-    /// That node had the earlier dependencies at the time, even if the write came from another
-    /// session, such as the session of the global keys.
-    pub(crate) fn latest_author(&self, shard: ShardRange, owners: &[Address]) -> Option<Address> {
-        let writes = self.metadata.deps.clock.write_ids();
-        let author = |write: WriteId| write.writer.member.address();
-        let in_shard =
-            writes.filter(|it| it.writer.range == shard && owners.contains(&author(*it)));
-        in_shard.max().map(author)
-    }
-
-    /// True if `writer` stands in for the nearest owners: `writer` has made a write for the
-    /// session, and the nearest owners lack that write in some slots.
-    fn is_stand_in(&self, writer: &Writer) -> bool {
-        let cap = self.backlog.caps.get(writer);
-        cap.is_some_and(|cap| self.written.get(writer) > *cap)
-    }
-
-    /// Returns for each lagging writer the last write to wait for. These caps never make the
-    /// session skip one of its own writes.
-    ///
-    /// A [stand-in](Self::is_stand_in) is a writer that has served the session in place of the
-    /// nearest owners. It keeps serving the session, and may lack the writes of those owners. From
-    /// the other writers in the stand-in's shard, the session therefore awaits only the session's
-    /// own writes. The same rule applies to a writer whose link withholds writes.
+    /// Returns the last write to wait for, for each writer that is far ahead of the nearest owners
+    /// or whose link withholds writes.
     fn caps(&self) -> WriterCaps {
         let mut caps = self.backlog.caps.clone();
-        let mut stand_ins: Vec<Writer> = caps.keys().copied().collect();
-        stand_ins.retain(|it| self.is_stand_in(it));
         for (writer, _) in self.metadata.deps.clock.iter() {
-            if stand_ins.iter().any(|it| it.range == writer.range) {
-                caps.insert(writer, self.written.get(&writer));
-            }
-        }
-        caps.retain(|writer, _| !stand_ins.contains(writer));
-        for (writer, _) in self.metadata.deps.clock.iter() {
-            if self.backlog.withholding.contains(&writer.member) && !self.awaits_withheld {
-                let had = self
-                    .backlog
-                    .withheld_caps
-                    .get(&writer)
-                    .copied()
-                    .unwrap_or_default();
+            if self.backlog.withholding.contains(&writer.member) {
+                let had = self.backlog.withheld_caps.get(&writer);
                 caps.entry(writer)
-                    .or_insert(had.max(self.written.get(&writer)));
+                    .or_insert(had.copied().unwrap_or_default());
             }
         }
         caps

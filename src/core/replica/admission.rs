@@ -321,6 +321,17 @@ impl<'a> DependencyCheck<'a> {
         }
     }
 
+    /// True if no copied slot of the active or the pending map awaits any of `writes`.
+    pub(super) fn has_in_copied_slots(&self, writes: &Dependencies) -> bool {
+        let mut copied = self.slots.assigned().iter().filter(|it| it.bootstrapped);
+        copied.all(|it| {
+            let is_met = |id: WriteId| {
+                self.is_write_met(it, &id) || !it.slots.intersects_range(id.writer.range)
+            };
+            writes.base <= it.coverage.watermark.highest() && writes.clock.write_ids().all(is_met)
+        })
+    }
+
     /// Returns the replication states of the slots that a request accesses. Each state is paired
     /// with `Some(slot)` if the request accesses only that slot, and with `None` if the request
     /// accesses all slots.

@@ -1,22 +1,31 @@
 //! The health indicators from which a node decides whether it can be a *home*, which is the node
 //! that runs the Redis commands of its site (protocol §27).
 
+use std::collections::BTreeSet;
+
 use crate::core::Millis;
+use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Generation;
 
 /// The facts that decide whether a node is fit to run its site's Redis commands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct ReplicaHealth {
-    /// The node's own wall time.
-    pub wall_ms: u64,
-    /// True once the node has fetched the writes that it lacked at its start.
-    pub has_caught_up: bool,
-    /// True if the node has peers, but no established, steady connection to any of them.
-    pub is_isolated: bool,
-    /// The replica's lag: it has all writes that its peers had reported this long ago. `None` means
-    /// that the lag is over five seconds.
-    pub lag_ms: Option<Millis>,
+    /// The node's present generation.
+    pub generation: Generation,
+    /// The node's hybrid logical clock, which is not below its wall time.
+    pub clock: Timestamp,
+    /// The node refuses no write for a timestamp up to this one.
+    pub clock_limit: Timestamp,
+    /// Every member has the writes up to this timestamp.
+    pub stable: Timestamp,
+    /// True if the node has its data, and serves clients.
+    pub is_serving: bool,
+    /// The members to which the node has a steady link.
+    pub steady: BTreeSet<Address>,
+    /// The members whose first dial has neither succeeded nor failed.
+    pub dialling: BTreeSet<Address>,
     /// The time that the checkpoint in progress has taken so far. It is zero while even a healthy
     /// disk could still be writing a checkpoint of that size.
     pub disk_wait_ms: Millis,
@@ -27,4 +36,29 @@ pub struct ReplicaHealth {
     pub last_written: Timestamp,
     /// True while a long transaction or script holds back the node's writes.
     pub is_in_long_span: bool,
+    /// True during the cooldown after a long span, in which the node's peers apply that span.
+    pub is_cooling: bool,
+    /// True while a newer shard map is pending.
+    pub is_resharding: bool,
+}
+
+impl Default for ReplicaHealth {
+    /// Returns the health of a node whose replica has not started.
+    fn default() -> Self {
+        Self {
+            generation: Generation::UNKNOWN,
+            clock: Timestamp::ZERO,
+            clock_limit: Timestamp::ZERO,
+            stable: Timestamp::ZERO,
+            is_serving: false,
+            steady: BTreeSet::new(),
+            dialling: BTreeSet::new(),
+            disk_wait_ms: 0,
+            is_disk_full: false,
+            last_written: Timestamp::ZERO,
+            is_in_long_span: false,
+            is_cooling: false,
+            is_resharding: false,
+        }
+    }
 }

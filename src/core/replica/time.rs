@@ -72,6 +72,10 @@ impl Timekeeper {
         }
     }
 
+    pub(super) fn max_drift_ms(&self) -> u64 {
+        self.max_drift_ms
+    }
+
     /// Restores the state that a checkpoint has saved, after a restart.
     pub(super) fn resume(&mut self, hlc: Timestamp, checked_ms: u64, now: Millis) {
         self.hlc = hlc;

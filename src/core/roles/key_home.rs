@@ -1,14 +1,12 @@
 //! Determines from a Redis command's keys which node (the *home*) must run it.
 
-use crate::core::id::Scope;
-
 /// The home (the node that runs Redis commands) that some keys require. A command may combine keys
 /// of the caller's own site with those of any other home, and then runs at that other home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyHome {
     /// The home of the caller's site.
     Site,
-    /// The one home that all sites share.
+    /// The home of the site that serves the global keys.
     Global,
     /// The home of the site to which the keys are assigned. The number is an index into the node's
     /// `Assignments`.
@@ -25,15 +23,6 @@ impl KeyHome {
             (Self::Site, home) | (home, Self::Site) => home,
             _ if self == other => self,
             _ => Self::Several,
-        }
-    }
-
-    /// Returns the scope in which the home is chosen.
-    pub fn scope(self) -> Scope {
-        match self {
-            Self::Site | Self::Several => Scope::Site,
-            Self::Global => Scope::Global,
-            Self::Assigned(_) => Scope::Assigned,
         }
     }
 }

@@ -61,11 +61,6 @@ impl Distance {
         round_trip_ms: Self::NOISE_MS,
     };
 
-    /// The longest possible distance.
-    pub const ANY: Self = Self {
-        round_trip_ms: u64::MAX,
-    };
-
     pub(in crate::core) fn of(round_trip_ms: u64) -> Self {
         Self { round_trip_ms }
     }
@@ -209,15 +204,6 @@ impl Topology {
         far.chain(&self.unreachable).copied().collect()
     }
 
-    /// True if `node` may serve requests for this node's own shard, when this node lacks a
-    /// dependency of those requests. `node` must be within `radius`.
-    ///
-    /// A node in another site never qualifies, however near it is. Writes made in another site
-    /// might not reach this node until a repair has finished or a partition has healed.
-    pub fn may_stand_in(&self, node: Address, radius: Option<Distance>) -> bool {
-        Some(self.distance_to(node)) <= radius && !self.is_outside_site(node)
-    }
-
     /// Returns the nodes in the view that are outside this node's site; none if this node has no
     /// site.
     pub fn outsiders(&self) -> BTreeSet<Member> {
@@ -237,24 +223,6 @@ impl Topology {
     pub fn distance_to(&self, node: Address) -> Distance {
         let round_trip_ms = self.round_trips_ms.get(&node).copied().unwrap_or(0);
         Distance { round_trip_ms }
-    }
-
-    /// True if `node` is about as near as the nearest reachable peer.
-    pub fn is_near(&self, node: Address) -> bool {
-        let peers = self
-            .round_trips_ms
-            .keys()
-            .filter(|it| self.is_reachable(**it));
-        let nearest = peers.map(|it| self.distance_to(*it)).min();
-        self.distance_to(node).is_about(nearest.unwrap_or_default())
-    }
-
-    /// True if `node` is no worse a choice than `other`. The round trip to `node` must be about as
-    /// short as that to `other`. If `other` is in this node's site, `node` must be in that site
-    /// too.
-    pub fn is_as_near(&self, node: Address, other: Address) -> bool {
-        self.distance_to(node).is_about(self.distance_to(other))
-            && (!self.is_outside_site(node) || self.is_outside_site(other))
     }
 
     /// Returns the protocol version of the link to `node`, or `None` if there is no working link.

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use super::call::Call;
 use super::signature::Signature;
 use crate::core::id::Key;
+use crate::core::redis::confirmations::ShardMask;
 use crate::core::request::batch::BATCH_MAX;
 use crate::core::request::{ClientRefusal, ClientWrite, Expire, KeyOutcome};
 use crate::core::roles::KeyHome;
@@ -23,10 +24,10 @@ use crate::redis::resp::output::Output;
 use crate::redis::state::PortState;
 use crate::redis::state::client::ClientState;
 use crate::redis::state::foreign_watches::ForeignWatches;
+use crate::redis::state::held::HeldReplies;
 use crate::redis::state::home_link::HomeLink;
 use crate::redis::state::listings::Listings;
 use crate::redis::state::pace::Pace;
-use crate::redis::state::site::SiteState;
 use crate::redis::state::watches::Watches;
 use crate::service::{Caller, NodeSession, ServiceError, conversion};
 
@@ -127,32 +128,44 @@ pub(crate) struct Context<'a> {
     /// True if a peer has relayed the commands, and will resend any that come back unanswered. This
     /// node returns commands that way after they have waited for a long script or transaction.
     pub(crate) has_patient_sender: bool,
-    /// True if an outage may be reported by closing the client's connection. False for commands
-    /// from a peer that does not support job queues.
-    pub(crate) may_close: bool,
+    /// The replies that wait for the home's lease, or for copies of the writes that they show.
+    pub(crate) held: HeldReplies,
     /// Set when a command has waited, so that the connection checks whether its client has gone.
     pub(crate) was_delayed: Rc<Cell<bool>>,
 }
 
 impl<'a> Context<'a> {
-    pub(crate) fn site(&self) -> CommandResult<&'a SiteState> {
-        let site = self.port.site.as_ref();
-        site.ok_or(CommandError::unsupported("the command needs --redis-site"))
+    /// Waits for the home's lease, and until the roster's owners have all of the site's writes that
+    /// the client may have seen. This must precede whatever leaves before the running command ends.
+    pub(crate) async fn await_copies(&self) -> CommandResult {
+        let site = &self.port.site.handle;
+        let (term, began_at) = match &self.caller.permit {
+            Some(permit) => (Some(permit.term().clone()), self.held.began_at),
+            None => site.read(|view, now| (view.term.clone(), now)),
+        };
+        let term = term.ok_or(CommandError::NoHome)?;
+        let confirmed = self.store.await_confirmed(&term, ShardMask::ALL, began_at);
+        confirmed.await.or(Err(CommandError::NoHome))
+    }
+
+    /// Waits until the replies so far may be sent, although their transaction is still running.
+    /// Returns false if they never may.
+    pub(crate) async fn confirm_so_far(&mut self) -> bool {
+        self.await_copies().await.is_ok()
+            && !self.held.has_doubts()
+            && self.store.confirm(&mut self.caller).await == Ok(true)
     }
 
     /// True if an outage closes the client's connection instead of giving an error reply. This
     /// applies to databases that hold job queues.
     pub(crate) fn closes_in_outages(&self) -> bool {
-        let site = self.port.site.as_ref();
-        self.may_close && site.is_some_and(|it| it.is_queue(self.client.database))
+        self.port.site.is_queue(self.client.database)
     }
 
     /// Returns the table that tracks WATCH for keys which other nodes store. The caller must record
-    /// its writes in that table. Returns `None` if this node belongs to no site, and in a dry run,
-    /// which writes nothing.
+    /// its writes in that table. Returns `None` in a dry run, which writes nothing.
     pub(crate) fn foreign_watches(&self) -> Option<&'a ForeignWatches> {
-        let site = self.port.site.as_ref()?;
-        (!self.caller.is_on_trial()).then_some(&site.foreign_watches)
+        (!self.caller.is_on_trial()).then_some(&self.port.site.foreign_watches)
     }
 
     /// True for a subscriber that uses RESP 2. It may send only a few commands, because it could
@@ -161,15 +174,12 @@ impl<'a> Context<'a> {
         self.subscriber.is_some() && !self.out.is_resp3
     }
 
-    /// True if this node is in a site, and some of `keys` are in another shard. Concurrent writes
-    /// of such a key could reach different replicas, where two increments would return the same
-    /// number, so the writes must be serialized.
-    pub(crate) fn has_remote_owners_in_site(&self, keys: &[Key]) -> bool {
-        self.port.site.is_some() && {
-            let topology = self.store.handle().topology();
-            let is_own = |key| topology.owns(topology.map.shard_of(key));
-            topology.map.is_sharded() && !keys.iter().all(is_own)
-        }
+    /// True if some of `keys` are in another shard. Writes of such a key must be serialized, because
+    /// they would reach two owners if the serving owner changed between them.
+    pub(crate) fn has_remote_owners(&self, keys: &[Key]) -> bool {
+        let topology = self.store.handle().topology();
+        let is_own = |key| topology.owns(topology.map.shard_of(key));
+        topology.map.is_sharded() && !keys.iter().all(is_own)
     }
 
     /// Freezes the time that the command sees, until the command or its transaction ends. If the
@@ -199,11 +209,9 @@ impl<'a> Context<'a> {
     /// other node that has written them in that node's place must be reachable.
     pub(crate) fn has_all_writes_of(&self, keys: &[Key]) -> bool {
         let group = self.caller.group.as_ref();
+        let is_assigned = |key| matches!(self.port.roles.home_of([key]), KeyHome::Assigned(_));
         group.is_some_and(|it| it.has_all_writes && it.span().is_some())
-            && self.port.site.as_ref().is_some_and(|site| {
-                let is_assigned = |key| matches!(site.roles.home_of([key]), KeyHome::Assigned(_));
-                keys.iter().all(is_assigned)
-            })
+            && keys.iter().all(is_assigned)
     }
 
     /// Records that the running transaction or script has sent a reply or a message, so that it

@@ -21,11 +21,10 @@ pub(super) async fn inspect_trim(context: &Context<'_>, key: &Key, bounds: [i64;
         [0, last] if last < -1 => last.unsigned_abs() - 1,
         _ => return,
     };
-    let site = context.port.site.as_ref();
     // A delegated LTRIM is always examined, because the preceding LRANGE may have run on another
     // node.
     let is_delegated = context.home.is_some();
-    if site.is_some_and(|it| it.hazards.is_batch(key, count, len as u64) || is_delegated) {
+    if context.port.site.hazards.is_batch(key, count, len as u64) || is_delegated {
         inspect(context, "LTRIM", key).await;
     }
 }
@@ -33,9 +32,7 @@ pub(super) async fn inspect_trim(context: &Context<'_>, key: &Key, bounds: [i64;
 /// Warns if `command` is about to take away counts or elements that another site has written to
 /// `key`.
 pub(super) async fn inspect(context: &Context<'_>, command: &'static str, key: &Key) {
-    let Some(site) = &context.port.site else {
-        return;
-    };
+    let site = &context.port.site;
     let node = context.store.handle();
     let topology = node.topology();
     let now_s = SystemClock.now_ms() / 1_000;

@@ -58,7 +58,7 @@ pub(crate) async fn publish_some(
 }
 
 pub(crate) fn checked_message<'c>(context: &Context, call: Call<'c>) -> CommandResult<Message<'c>> {
-    let site = context.site()?;
+    let site = &context.port.site;
     let channel = call.argument(1);
     let payload = call.argument(2);
     check_length(channel)?;
@@ -122,7 +122,7 @@ pub(crate) fn unsubscribe(context: &mut Context, call: Call, topic: Topic) -> Co
 }
 
 fn channels_of<'a>(context: &Context<'a>) -> CommandResult<&'a Channels> {
-    let site = context.site()?;
+    let site = &context.port.site;
     Ok(if context.client.is_at_sentinel {
         &site.sentinel_channels
     } else {

@@ -14,7 +14,7 @@ use crate::redis::resp::request::is_word;
 use crate::redis::scripts::Scripting;
 
 pub(crate) async fn script(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let scripting = &context.site()?.scripting;
+    let scripting = &context.port.site.scripting;
     let subcommand = call.argument(1).to_ascii_lowercase();
     match (&subcommand[..], call.request.count()) {
         (b"load", 3) => {
@@ -87,7 +87,7 @@ pub(crate) fn invocation(
     call: Call,
     usage: ScriptUse,
 ) -> CommandResult<Invocation> {
-    let scripting = &context.site()?.scripting;
+    let scripting = &context.port.site.scripting;
     let key_count = usize::try_from(call.integer(2)?)
         .map_err(|_| CommandError::invalid("Number of keys can't be negative"))?;
     if key_count != call.keys.len() {

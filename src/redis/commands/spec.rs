@@ -141,9 +141,6 @@ pub(crate) struct CommandSpec {
     pub(crate) handler: Handler,
     /// How the command is batched with its neighbours in a pipeline; `None` if it runs alone.
     pub(crate) sharing: Option<Sharing>,
-    /// The error text with which a node without `--redis-site` refuses the command; `None` if the
-    /// command needs no site.
-    pub(crate) needs_site: Option<&'static str>,
     /// How the command blocks when it finds nothing; `None` if it never blocks.
     pub(crate) blocking: Option<Blocking>,
     /// A function that tells whether a request may make several writes, given the size limit of one
@@ -177,7 +174,6 @@ pub(super) const fn command(
             Handler::Edit(edit) => Some(Sharing::Write(SingleWrite::Edit(edit))),
             _ => None,
         },
-        needs_site: None,
         blocking: None,
         is_group: None,
         usage_with_options: None,
@@ -199,13 +195,6 @@ pub(super) const fn refused(name: &'static str, reason: &'static str) -> Command
 
 /// Builder methods for the optional properties of a command.
 impl CommandSpec {
-    /// Makes a node that was started without `--redis-site` refuse the command, with the error text
-    /// `reason`.
-    pub(super) const fn only_in_site(mut self, reason: &'static str) -> Self {
-        self.needs_site = Some(reason);
-        self
-    }
-
     /// Lets the command be batched with its neighbours in a pipeline. Commands with the handler
     /// `Ask` or `Edit` are batched without this call.
     pub(super) const fn sharing(mut self, sharing: Sharing) -> Self {
@@ -248,10 +237,10 @@ impl CommandSpec {
 /// Methods that inspect a command's description.
 impl CommandSpec {
     /// Returns the reason why a node refuses the command, or `None` if the node serves it.
-    pub(crate) fn refusal(&self, has_site: bool) -> Option<&'static str> {
+    pub(crate) fn refusal(&self) -> Option<&'static str> {
         match self.handler {
             Handler::Refused(reason) => Some(reason),
-            _ => self.needs_site.filter(|_| !has_site),
+            _ => None,
         }
     }
 

@@ -29,7 +29,7 @@ impl CommandSupport {
             && spec.served_subcommands().next().is_some()
             && !flags.has(Flags::SERVED);
         let refusal = spec
-            .refusal(true)
+            .refusal()
             .or(lacks_subcommand.then_some(reasons::NOT_SERVED));
         match (refusal, spec.signature.usage) {
             (None, usage) if usage.needs_script_grant() => Self::Script,

@@ -189,7 +189,7 @@ const HASHES: &[CommandSpec] = &[
     command("HSCAN", -3, First, Read, awaited!(scans::scan_parts, Hash)).with(Flags::SCAN)
         .with(Flags::VALUES),
     command("HSETNX", 4, First, LocalUpdate, awaited!(hashes::hsetnx))
-        .with(Flags::LOOKUP).only_in_site(reasons::DECISIONS),
+        .with(Flags::LOOKUP),
     command("HINCRBY", 4, First, Add, awaited!(increments::hincrby))
         .with(Flags::CARRIES_EXPIRY),
     command("HINCRBYFLOAT", 4, First, Add, awaited!(increments::hincrbyfloat)),
@@ -221,11 +221,11 @@ const SETS: &[CommandSpec] = &[
     command("SSCAN", -3, First, Read, awaited!(scans::scan_parts, Set)).with(Flags::SCAN)
         .with(Flags::LISTS),
     command("SUNIONSTORE", -3, Each, Update, awaited!(sets::store, Combination::Union))
-        .with(Flags::COPIES).with(Flags::LISTS).only_in_site(reasons::DECISIONS),
+        .with(Flags::COPIES).with(Flags::LISTS),
     command("SINTERSTORE", -3, Each, Update, awaited!(sets::store, Combination::Intersection))
-        .with(Flags::COPIES).with(Flags::LISTS).only_in_site(reasons::DECISIONS),
+        .with(Flags::COPIES).with(Flags::LISTS),
     command("SDIFFSTORE", -3, Each, Update, awaited!(sets::store, Combination::Difference))
-        .with(Flags::COPIES).with(Flags::LISTS).only_in_site(reasons::DECISIONS),
+        .with(Flags::COPIES).with(Flags::LISTS),
     command("SINTERCARD", -3, Sources, Combine, awaited!(combinations::sintercard)),
     command("SMOVE", 4, FirstTwo, LocalUpdate, awaited!(sets::smove)),
     command("SPOP", -2, First, LocalUpdate, awaited!(sets::spop))
@@ -399,22 +399,16 @@ const TRANSACTIONS: &[CommandSpec] = &[
     command("DISCARD", 1, Keyless, Nothing, Session(Control::Discard)).with(Flags::SETTING),
     command("UNWATCH", 1, Keyless, Nothing, Session(Control::Unwatch)),
     command("WATCH", -2, Each, Read, awaited!(watch::watch))
-        .only_in_site(reasons::DECISIONS)
         .with(Flags::WATCHES),
 ];
 
 #[rustfmt::skip]
 const SCRIPTS: &[CommandSpec] = &[
-    command("EVALSHA", -3, Counted, Script, Evaluate(ScriptUse::Called))
-        .only_in_site(reasons::SCRIPTS),
-    command("EVAL", -3, Counted, Script, Evaluate(ScriptUse::Evaluated))
-        .only_in_site(reasons::SCRIPTS),
-    command("EVALSHA_RO", -3, Counted, ReadScript, Evaluate(ScriptUse::Called))
-        .only_in_site(reasons::SCRIPTS),
-    command("EVAL_RO", -3, Counted, ReadScript, Evaluate(ScriptUse::Evaluated))
-        .only_in_site(reasons::SCRIPTS),
+    command("EVALSHA", -3, Counted, Script, Evaluate(ScriptUse::Called)),
+    command("EVAL", -3, Counted, Script, Evaluate(ScriptUse::Evaluated)),
+    command("EVALSHA_RO", -3, Counted, ReadScript, Evaluate(ScriptUse::Called)),
+    command("EVAL_RO", -3, Counted, ReadScript, Evaluate(ScriptUse::Evaluated)),
     command("SCRIPT", -2, Keyless, ScriptCache, awaited!(scripts::script))
-        .only_in_site(reasons::SCRIPTS)
         .with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::SERVED, &["LOAD", "EXISTS", "FLUSH", "KILL"])]),
     refused("FCALL", reasons::FUNCTIONS),
@@ -427,26 +421,20 @@ const SCRIPTS: &[CommandSpec] = &[
 #[rustfmt::skip]
 const PUBLISHING: &[CommandSpec] = &[
     command("PUBLISH", 3, Keyless, Write, awaited!(publishing::publish)).with(Flags::ADDS)
-        .only_in_site(reasons::CHANNELS)
         .sharing(Sharing::Message)
         .with_forms(&[(Flags::PROBE, &["__Booksleeve_MasterChanged"])]),
     command("SUBSCRIBE", -2, Keyless, Subscription, awaited!(publishing::subscribe, Topic::Channel))
         .with(Flags::AT_SENTINEL)
-        .only_in_site(reasons::CHANNELS)
         .with_forms(&[(Flags::PROBE, &["+sentinel", "+switch-master", "__Booksleeve_MasterChanged"])]),
     command("PSUBSCRIBE", -2, Keyless, Subscription, awaited!(publishing::subscribe, Topic::Pattern))
-        .with(Flags::AT_SENTINEL)
-        .only_in_site(reasons::CHANNELS),
+        .with(Flags::AT_SENTINEL),
     command("UNSUBSCRIBE", -1, Keyless, Subscription, Immediate(|context, call| publishing::unsubscribe(context, call, Topic::Channel)))
         .with(Flags::AT_SENTINEL)
-        .only_in_site(reasons::CHANNELS)
         .with(Flags::PROBE),
     command("PUNSUBSCRIBE", -1, Keyless, Subscription, Immediate(|context, call| publishing::unsubscribe(context, call, Topic::Pattern)))
         .with(Flags::AT_SENTINEL)
-        .only_in_site(reasons::CHANNELS)
         .with(Flags::PROBE),
-    command("PUBSUB", -2, Keyless, Read, awaited!(survey::pubsub))
-        .only_in_site(reasons::CHANNELS).with(Flags::OPERATIONAL)
+    command("PUBSUB", -2, Keyless, Read, awaited!(survey::pubsub)).with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::SERVED, &["CHANNELS", "NUMSUB", "NUMPAT"])]),
     refused("SPUBLISH", reasons::OTHER_CHANNELS),
     refused("SSUBSCRIBE", reasons::OTHER_CHANNELS),
@@ -513,14 +501,12 @@ const SERVER: &[CommandSpec] = &[
     command("ASKING", 1, Keyless, Nothing, Immediate(server::cluster)),
     command("SENTINEL", -2, Keyless, Nothing, Immediate(sentinel::sentinel))
         .with(Flags::AT_SENTINEL)
-        .only_in_site(reasons::SENTINELS)
         .with_forms(&[
             (Flags::SERVED, &["GET-MASTER-ADDR-BY-NAME", "MASTER", "MASTERS", "SENTINELS", "REPLICAS", "SLAVES"]),
             (Flags::PROBE, &["MASTERS"]),
         ]),
     command("ROLE", 1, Keyless, Nothing, Immediate(sentinel::role))
         .with(Flags::AT_SENTINEL)
-        .only_in_site(reasons::SENTINELS)
         .with(Flags::PROBE),
     refused("ACL", reasons::ADMINISTRATION)
         .with(Flags::OPERATIONAL)
@@ -553,17 +539,12 @@ mod tests {
     use super::*;
 
     const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/redis.md");
-    const HEADER: &str =
-        "| group | at every node | only in a site | refused |\n|---|---|---|---|\n";
+    const HEADER: &str = "| group | served | refused |\n|---|---|---|\n";
 
     fn manual_line(title: &str, specs: &[CommandSpec]) -> String {
-        let mut columns: [Vec<String>; 3] = Default::default();
+        let mut columns: [Vec<String>; 2] = Default::default();
         for spec in specs {
-            let column = match (spec.refusal(false), spec.refusal(true)) {
-                (_, Some(_)) => 2,
-                (None, _) if !spec.signature.usage.is_decision() => 0,
-                _ => 1,
-            };
+            let column = usize::from(spec.refusal().is_some());
             let name = spec.signature.name.replace('_', "\\_");
             let subcommands: Vec<_> = spec.served_subcommands().collect();
             columns[column].push(match subcommands[..] {

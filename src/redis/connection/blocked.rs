@@ -46,7 +46,7 @@ pub(super) async fn admit<'a>(
     context: &Context<'a>,
     home: Option<KeyHome>,
 ) -> Option<SemaphorePermit<'a>> {
-    let attempts = context.port.site.as_ref()?.tickets.attempts_at(home?);
+    let attempts = context.port.site.tickets.attempts_at(home?);
     if let Ok(permit) = attempts.try_acquire() {
         return Some(permit);
     }

@@ -353,10 +353,7 @@ impl Session<'_> {
         let command = BlockingCommand::of(self.queue.first());
         let start = self.context.out.mark();
         let is_held = command.as_ref().is_some_and(BlockingCommand::is_pop)
-            && port
-                .site
-                .as_ref()
-                .is_some_and(|it| it.tickets.are_pops_held());
+            && port.site.tickets.are_pops_held();
         let result = if is_held {
             self.queue.first().check(&mut self.context).await?;
             Err(CommandError::NoHome)
@@ -370,7 +367,7 @@ impl Session<'_> {
             )
             .await
         };
-        let Some((mut command, site)) = command.zip(port.site.as_ref()) else {
+        let Some(mut command) = command else {
             return result.map(|it| it.outcome);
         };
         let out = &self.context.out;
@@ -399,7 +396,7 @@ impl Session<'_> {
                 blocked.command = command;
                 Ok(blocked)
             }
-            None => BlockedCommand::new(command, port, site).map(Box::new),
+            None => BlockedCommand::new(command, port, &port.site).map(Box::new),
         };
         match blocked {
             Ok(blocked) => {
@@ -456,7 +453,7 @@ impl Session<'_> {
         self.context.out.owe_refusal();
     }
 
-    fn close_after_outage(&mut self) {
+    pub(super) fn close_after_outage(&mut self) {
         if let Some(outage) = self.context.out.outage().filter(|_| !self.is_closing) {
             self.is_closing = true;
             report::record_close(&self.context, outage);

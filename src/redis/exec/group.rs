@@ -81,7 +81,6 @@ pub(super) async fn execute(
     origin: Origin<'_>,
     diversion: Diversion,
 ) -> CommandResult<Execution> {
-    let began_at = context.store.handle().uptime_ms();
     let spread_of =
         |context: &Context| Spread::of(unit.keys(context), &context.store.handle().topology());
     let mut spread = spread_of(context);
@@ -118,17 +117,11 @@ pub(super) async fn execute(
         };
         let plan = GroupPlan {
             was_long: was_long || run.habit.was_long,
-            began_at,
             ..plan(unit.commands(), spread, &run, context)
         };
         context.caller.group = Some(Box::new(Group::new(plan)));
-        let start = context.out.mark();
-        let mut result = perform(executor, context, unit, origin, &run).await;
+        let result = perform(executor, context, unit, origin, &run).await;
         drop(run.seat);
-        if result.is_ok() && may_have_lost_home(context) {
-            context.out.rewind(start);
-            result = Err(CommandError::AppliedAfterPause);
-        }
         finish(context, result.is_ok()).await;
         match (result, run.diverted.take()) {
             (Err(CommandError::Restart), diverted) => {
@@ -155,23 +148,6 @@ pub(super) async fn execute(
 
 fn is_cooling(context: &Context) -> bool {
     !context.store.handle().cooldown().is_zero()
-}
-
-/// True if the running transaction or script has written, and this process has been paused since
-/// the transaction or script began. During the pause, another node may have taken over the keys and
-/// made a conflicting write, such as granting the same lock.
-fn may_have_lost_home(context: &Context) -> bool {
-    let group = context.caller.group.as_ref();
-    let group = group.filter(|it| it.has_written() && !it.has_sent);
-    let scope = context.key_home.scope();
-    group
-        .zip(context.port.site.as_ref())
-        .is_some_and(|(group, site)| {
-            site.handle.read(|view, now| {
-                view.homes.has_paused_since(group.plan.began_at, now)
-                    && view.homes.has_successors(scope)
-            })
-        })
 }
 
 /// Decides whether a transaction or script whose keys are in another shard is delegated. Returns

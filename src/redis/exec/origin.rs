@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::core::id::Scope;
 use crate::redis::resp::error::CommandError;
 use crate::redis::resp::output::Output;
 
@@ -23,30 +22,20 @@ pub(crate) enum Origin<'a> {
     /// A client of this node. The function sends as many buffered replies as the client's socket
     /// accepts without blocking.
     Client(&'a dyn Fn(&mut Output, &mut task::Context<'_>)),
-    /// A peer that has relayed the command, because that peer regards this node as the home (the
-    /// executing node) for the keys of this scope.
-    Peer(Scope),
+    /// A node of this site, which takes this node for the site's home.
+    Peer,
+    /// The home of another site, whose command has keys that this site serves.
+    OtherSite,
     /// The node that would normally run the command (its home). It has delegated the command to
     /// this node, which stores the command's keys.
     Home,
 }
 
 impl Origin<'_> {
-    pub(crate) fn relayed_in(self) -> Option<Scope> {
-        match self {
-            Self::Client(_) | Self::Home => None,
-            Self::Peer(scope) => Some(scope),
-        }
-    }
-
     /// True if a command that has failed with `error` is returned unanswered to the node that sent
-    /// it. That node may be able to retry the command or run it elsewhere.
-    pub(crate) fn takes_back(self, error: &CommandError, is_decision: bool) -> bool {
-        // A decision (a command that can grant a lock) may run only on this node. Returning the
-        // decision to its sender therefore helps only if the error is transient.
-        let has_remedy =
-            error.is_transient() || !is_decision && !matches!(error, CommandError::NotGranted(_));
-        !matches!(self, Self::Client(_)) && error.is_refusal() && has_remedy
+    /// it, which then tries again.
+    pub(crate) fn takes_back(self, error: &CommandError) -> bool {
+        !matches!(self, Self::Client(_)) && error.is_transient()
     }
 }
 

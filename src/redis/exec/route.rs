@@ -1,6 +1,5 @@
 //! Tells which node must run a command: the *home* of the command's keys.
 
-use crate::core::id::Scope;
 use crate::core::roles::KeyHome;
 use crate::redis::state::usage::Usage;
 
@@ -8,6 +7,8 @@ use crate::redis::state::usage::Usage;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Route {
     pub(crate) home: KeyHome,
+    /// True if no two sites may run the command unaware of each other. This matters only for keys
+    /// that one site serves for all.
     pub(crate) is_decision: bool,
     pub(crate) writes: bool,
 }
@@ -23,7 +24,7 @@ impl Route {
     pub(crate) fn new(home: KeyHome, usage: Usage) -> Self {
         Self {
             home,
-            is_decision: usage.is_decision() || usage == Usage::Add && home == KeyHome::Global,
+            is_decision: usage.is_decision() || usage.writes() && home == KeyHome::Global,
             writes: usage.writes(),
         }
     }
@@ -46,27 +47,5 @@ impl Route {
             is_decision: self.is_decision || other.is_decision,
             writes: self.writes || other.writes,
         }
-    }
-
-    /// Returns the scope whose causal history the command uses. Global keys have their own history.
-    /// All other keys use the site's history, even keys that are assigned to one site.
-    pub(crate) fn history(self) -> Scope {
-        match self.home.scope() {
-            Scope::Global => Scope::Global,
-            Scope::Site | Scope::Assigned => Scope::Site,
-        }
-    }
-
-    /// Like `history`, but returns `None` unless the command is a decision (one that can grant a
-    /// lock).
-    pub(crate) fn decides(self) -> Option<Scope> {
-        self.is_decision.then(|| self.history())
-    }
-
-    /// True if the home (the executing node) of `scope` must treat the command as a decision, which
-    /// no other node may run in the home's place. A decision on global keys is an ordinary command
-    /// for the site's home, which only forwards the command.
-    pub(crate) fn is_decision_in(self, scope: Scope) -> bool {
-        self.is_decision && (scope != Scope::Site || self.home != KeyHome::Global)
     }
 }

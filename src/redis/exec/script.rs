@@ -14,7 +14,6 @@ use super::command::Command;
 use super::group::{self, GroupRun, Spread};
 use super::key_locks::{KeyHash, KeyLockGuard};
 use super::{Executor, Within, report, room};
-use crate::core::id::Scope;
 use crate::core::metadata::Metadata;
 use crate::core::redis::span::LONG_SPAN_US;
 use crate::core::roles::KeyHome;
@@ -53,7 +52,7 @@ pub(super) async fn evaluate(
     usage: ScriptUse,
     group: &GroupRun<'_>,
 ) -> CommandResult<Outcome> {
-    let scripting = &context.site()?.scripting;
+    let scripting = &context.port.site.scripting;
     let invocation = scripts::invocation(context, command.call(context), usage)?;
     let script = invocation.script.clone();
     let mut evaluation = Evaluation {
@@ -223,7 +222,7 @@ impl Evaluation<'_> {
         let group = context.caller.group.as_ref();
         if !self.is_long && group.is_some_and(|it| it.is_long()) {
             self.is_long = true;
-            let mut habits = context.site()?.scripting.habits();
+            let mut habits = context.port.site.scripting.habits();
             habits.entry(self.script.hash()).was_long = true;
         }
         Ok(())
@@ -291,7 +290,7 @@ impl Evaluation<'_> {
         let spec = command.spec();
         let reason = if !spec.signature.takes(command.request.count()) {
             "Wrong number of args calling Redis command from script"
-        } else if spec.refusal(true).is_none() && !spec.is_for_scripts() {
+        } else if spec.refusal().is_none() && !spec.is_for_scripts() {
             "This Redis command is not allowed from script"
         } else if command.usage.writes() && !self.may_write {
             "Write commands are not allowed from read-only scripts."
@@ -382,7 +381,7 @@ impl Evaluation<'_> {
             _ if may_restart => return Err(CommandError::NoUndeclaredKeyLock),
             _ => RelayedHistory::default(),
         };
-        context.store.history().import(Scope::Site, &history);
+        context.store.history().import(&history);
         let room = KNOWN_CLAIMS_MAX - self.known_claims.len();
         self.known_claims.extend(undeclared.into_iter().take(room));
         Ok(history.metadata)
@@ -399,7 +398,7 @@ pub(crate) async fn claim(
     keys: &[KeyHash],
     may_restart: bool,
 ) -> CommandResult<Metadata> {
-    context.site()?.scripting.habits().entry(script).claims = true;
+    context.port.site.scripting.habits().entry(script).claims = true;
     if !key_lock.try_take_right() {
         if may_restart {
             return Err(CommandError::Restart);

@@ -37,9 +37,7 @@ pub(crate) struct GroupScripts {
 
 impl GroupScripts {
     pub(crate) fn of(commands: &[Command], context: &Context) -> Self {
-        let Some(site) = &context.port.site else {
-            return Self::default();
-        };
+        let site = &context.port.site;
         let named = || commands.iter().filter_map(named_script);
         let mut found = Self {
             hashes: named()
@@ -63,18 +61,17 @@ impl GroupScripts {
     }
 
     pub(crate) fn habit(&self, context: &Context) -> Habit {
-        let site = context
-            .port
-            .site
-            .as_ref()
-            .filter(|_| !self.hashes.is_empty());
-        site.map_or_default(|it| it.scripting.habits().of(&self.hashes))
+        if self.is_empty() {
+            return Habit::default();
+        }
+        context.port.site.scripting.habits().of(&self.hashes)
     }
 
     /// Records that the scripts have run on the node to which they were delegated, so that the
     /// scripts stop counting as new.
     pub(crate) fn record_delegation(&self, context: &Context) {
-        if let Some(site) = context.port.site.as_ref().filter(|_| self.is_first_run) {
+        if self.is_first_run {
+            let site = &context.port.site;
             for script in &self.hashes {
                 site.scripting.habits().entry(*script).is_new = false;
             }
@@ -102,7 +99,8 @@ impl GroupScripts {
             }
             let mut admission = pin!(
                 context
-                    .site()?
+                    .port
+                    .site
                     .scripting
                     .pool
                     .admit(&self.hashes, precedence)

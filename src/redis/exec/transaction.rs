@@ -90,14 +90,12 @@ impl<'a> Transaction<'a> {
             queue.pop();
             return Ok(());
         }
-        if context.port.site.is_some()
-            && matches!(command.usage, Usage::Login | Usage::Subscription)
-        {
+        if matches!(command.usage, Usage::Login | Usage::Subscription) {
             return Err(CommandError::unsupported(
                 "a transaction runs at the site's home; log in or subscribe before MULTI",
             ));
         }
-        if context.port.site.is_some() && command.has(Flags::OF_NODE) {
+        if command.has(Flags::OF_NODE) {
             return Err(CommandError::unsupported(
                 "a transaction runs at the site's home, which has other clients; send this without MULTI",
             ));
@@ -160,19 +158,19 @@ impl Transaction<'_> {
     }
 
     /// Returns the transaction's route, which tells which node must run the transaction. Returns
-    /// `None` if this node belongs to no site, or if EXEC will run nothing.
+    /// `None` if EXEC will run nothing.
     pub(crate) fn route(&self, context: &Context) -> Option<Route> {
         self.check(context).ok()?;
-        self.route_with_watches(context)
+        Some(self.route_with_watches(context))
     }
 
-    fn route_with_watches(&self, context: &Context) -> Option<Route> {
+    fn route_with_watches(&self, context: &Context) -> Route {
         let watches = &context.watches;
-        Some(self.route.join(Route {
-            home: context.port.site.as_ref()?.roles.home_of(watches.keys()),
+        self.route.join(Route {
+            home: context.port.roles.home_of(watches.keys()),
             is_decision: !watches.is_empty(),
             writes: false,
-        }))
+        })
     }
 
     /// Returns the reason, if any, why EXEC will run nothing.
@@ -181,10 +179,7 @@ impl Transaction<'_> {
             Err(CommandError::Unwatched)
         } else if self.is_aborted {
             Err(CommandError::Aborted)
-        } else if self
-            .route_with_watches(context)
-            .is_some_and(|it| it.home == KeyHome::Several)
-        {
+        } else if self.route_with_watches(context).home == KeyHome::Several {
             Err(CommandError::unsupported(reasons::SEVERAL_HOMES))
         } else {
             Ok(())
@@ -239,10 +234,7 @@ impl Transaction<'_> {
             }
             if let Err(error) = result {
                 let is_repeatable = outcome == Outcome::Replied && !context.has_had_effect();
-                if is_repeatable
-                    && (error.is_restart()
-                        || origin.takes_back(&error, context.caller.decides.is_some()))
-                {
+                if is_repeatable && (error.is_restart() || origin.takes_back(&error)) {
                     context.out.rewind(start);
                     return Err(error);
                 }
@@ -257,7 +249,7 @@ impl Transaction<'_> {
                 && timer.is_due()
             {
                 context.note_effect();
-                if context.store.confirm(&mut context.caller).await.is_err() {
+                if !context.confirm_so_far().await {
                     return Ok(Outcome::Unconfirmed);
                 }
                 lazy(|task| send(&mut context.out, task)).await;

@@ -34,10 +34,12 @@ impl Outage {
     /// exceeded limit.
     pub(crate) fn of(error: &CommandError) -> Option<Self> {
         match error {
-            CommandError::Unanswered | CommandError::AppliedAfterPause => Some(Self::Unanswered),
+            CommandError::Unanswered | CommandError::Unconfirmed => Some(Self::Unanswered),
             CommandError::Service(error) if error.may_have_applied() => Some(Self::Unanswered),
             CommandError::Partial(cause) => Self::of(cause).map(|_| Self::Unanswered),
-            CommandError::NoHome | CommandError::AtHome("TRYAGAIN", _) => Some(Self::NoHome),
+            CommandError::NoHome
+            | CommandError::OldPeer(_)
+            | CommandError::AtHome("TRYAGAIN", _) => Some(Self::NoHome),
             CommandError::Service(
                 ServiceError::NoOwnerAvailable
                 | ServiceError::Refused(

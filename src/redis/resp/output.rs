@@ -252,6 +252,21 @@ impl Output {
         self.release();
     }
 
+    /// Removes and returns the replies from `offset` on. Returns `None` if some of them were sent.
+    pub(crate) fn split_off(&mut self, offset: u64) -> Option<Vec<u8>> {
+        let start = usize::try_from(offset.checked_sub(self.dropped)?).ok()?;
+        let tail = self
+            .bytes
+            .get(start..)
+            .filter(|_| start >= self.sent)?
+            .to_vec();
+        self.rewind(Mark {
+            bytes: start,
+            items: 0,
+        });
+        Some(tail)
+    }
+
     fn release(&mut self) {
         if self.bytes.capacity() > 2 * self.bytes.len() {
             self.bytes.shrink_to(KEPT_BYTES);

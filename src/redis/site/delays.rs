@@ -12,9 +12,7 @@ use tokio::sync::MutexGuard;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-use crate::core::id::Scope;
 use crate::core::redis::span::{LONG_SPAN_US, TICK_US};
-use crate::core::wire::relay::HomeRole;
 use crate::redis::commands::context::Context;
 use crate::redis::exec::origin::Origin;
 use crate::redis::exec::route::Route;
@@ -58,10 +56,7 @@ pub(super) fn check(context: &Context, route: Option<Route>, origin: Origin) -> 
     let must_wait = route.is_some_and(|it| it.writes)
         && !matches!(origin, Origin::Home)
         && context.store.handle().is_in_long_span()
-        && context.port.site.as_ref().is_some_and(|site| {
-            site.handle
-                .read(|view, _| view.homes.role(Scope::Site) != HomeRole::Sender)
-        });
+        && context.port.site.handle.read(|view, _| view.term.is_some());
     if must_wait { Err(LONG_SPAN) } else { Ok(()) }
 }
 
@@ -101,7 +96,7 @@ pub(super) async fn wait_out<'p>(
 }
 
 /// Lets the connection drop its command if the client has hung up during a wait.
-async fn check_client(context: &Context<'_>) {
+pub(super) async fn check_client(context: &Context<'_>) {
     context.was_delayed.set(true);
     yield_now().await;
 }

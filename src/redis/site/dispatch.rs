@@ -6,13 +6,13 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::delays::FirstPlace;
-use super::relay::{self, OutgoingRelay, Placement, RelayPermit};
-use super::{delays, delegation};
-use crate::core::id::Scope;
+use super::relay::{self, OutgoingRelay, Placement};
+use super::{delays, delegation, replies};
 use crate::core::request::ClientRefusal;
 use crate::core::roles::KeyHome;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
+use crate::redis::commands::spec::Flags;
 use crate::redis::exec::origin::Origin;
 use crate::redis::exec::queue::CommandQueue;
 use crate::redis::exec::route::Route;
@@ -20,6 +20,7 @@ use crate::redis::exec::seating::GroupScripts;
 use crate::redis::exec::transaction::Transaction;
 use crate::redis::exec::{Answered, Diversion, DiversionCause, Execution, Executor};
 use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::state::held::HeldReply;
 
 /// The most attempts to delegate a transaction or script to the owner of its keys. After these
 /// attempts, the transaction or script runs here command by command, without atomicity. The pauses
@@ -48,7 +49,12 @@ pub(crate) async fn dispatch<'e>(
             }
         };
         match result {
-            Err(error) => place = Box::pin(delays::wait_out(context, error, origin)).await?,
+            Err(error) => {
+                if error.is_transient() {
+                    let _ = Box::pin(replies::settle(context)).await;
+                }
+                place = Box::pin(delays::wait_out(context, error, origin)).await?;
+            }
             answered => return answered,
         }
     }
@@ -61,7 +67,6 @@ async fn attempt<'e>(
     transaction: Option<&Transaction<'_>>,
     origin: Origin<'_>,
 ) -> CommandResult<Answered> {
-    let site = context.port.site.as_ref();
     let route = route_of(queue, transaction, context);
     if !queue.has_doubts() {
         delays::check(context, route, origin)?;
@@ -69,63 +74,91 @@ async fn attempt<'e>(
     let shutdown = &context.port.shutdown;
     let is_for_successor =
         shutdown.is_finishing_groups() && has_long_script(queue, transaction, context);
+    if is_for_successor || queue.first().has(Flags::TIMES_OUT) {
+        let _ = Box::pin(replies::settle(context)).await;
+    }
     if is_for_successor {
         Box::pin(shutdown.handed_over()).await;
     }
-    let mut admission = RelayPermit::default();
-    if let Some((site, route)) = site.zip(route)
-        && !matches!(origin, Origin::Home)
-    {
-        admission = match RelayPermit::at_once(site, origin, route).filter(|_| !queue.has_doubts())
-        {
-            Some(admission) => admission,
-            None => match Box::pin(seek_home(context, queue, transaction, route, origin)).await? {
-                Placement::Here(admission) => admission,
-                Placement::Answered(count) => {
-                    queue.advance(count);
-                    return Ok(Answered::replies(count));
-                }
-            },
-        };
-    }
+    context.key_home = route.map_or(KeyHome::Site, |it| it.home);
+    let Some(route) = route.filter(|_| !matches!(origin, Origin::Home)) else {
+        if is_for_successor {
+            return Err(CommandError::Service(ClientRefusal::Stopping.into()));
+        }
+        let answered = execute(executor, context, queue, transaction, route, origin).await?;
+        queue.advance(answered.count);
+        if answered.outcome == Outcome::AdoptedMetadata {
+            Box::pin(relay::share_metadata(context)).await;
+        }
+        return Ok(answered);
+    };
+    let permit = match relay::admit_at_once(context, route).filter(|_| !queue.has_doubts()) {
+        Some(permit) => permit,
+        None => match Box::pin(seek_home(context, queue, transaction, route, origin)).await? {
+            Placement::Here(permit) => permit,
+            Placement::Answered(count) => {
+                queue.advance(count);
+                return Ok(Answered::replies(count));
+            }
+        },
+    };
     if is_for_successor {
         return Err(CommandError::Service(ClientRefusal::Stopping.into()));
     }
-    context.caller.decides = route.and_then(Route::decides);
-    context.key_home = route.map_or(KeyHome::Site, |it| it.home);
-    let decides_assigned = context.caller.decides.is_some() && !matches!(origin, Origin::Home);
-    let assigned = site
-        .filter(|_| decides_assigned)
-        .and_then(|it| Some((it, it.site_of(context.key_home)?)));
-    if let Some((site, _)) = assigned.filter(|it| it.0.stand_ins.are_awaited()) {
+    replies::begin(context, permit).await;
+    let answered = execute_at_home(executor, context, queue, transaction, route, origin).await;
+    replies::end(context);
+    answered.inspect(|it| queue.advance(it.count))
+}
+
+/// Runs the first commands of `queue` under the caller's permit, and holds their replies if they may
+/// not leave yet.
+async fn execute_at_home(
+    executor: &Executor,
+    context: &mut Context<'_>,
+    queue: &mut CommandQueue<'_>,
+    transaction: Option<&Transaction<'_>>,
+    route: Route,
+    origin: Origin<'_>,
+) -> CommandResult<Answered> {
+    let site = &context.port.site;
+    let is_assigned =
+        route.home == KeyHome::Global || route.is_decision && route.home != KeyHome::Site;
+    if is_assigned && site.stand_ins.are_awaited() {
         Box::pin(site.stand_ins.adopt(context.store)).await?;
     }
-    // The global keys, which all sites share, have their own causal history. The site's history is
-    // merged into it before the command, and catches up with it afterwards.
-    let joins_global = context.key_home == KeyHome::Global
-        && matches!(origin, Origin::Client(_) | Origin::Peer(Scope::Site));
-    if joins_global {
-        context.port.global_metadata.follow(&context.port.metadata);
-        context.store = &executor.global_store;
-    }
-    let result = execute(executor, context, queue, transaction, route, origin).await;
-    if joins_global {
-        context.store = &executor.store;
-        Box::pin(context.store.catch_up_with(&context.port.global_metadata)).await;
-    }
-    if let Some((site, _)) = assigned.filter(|(site, name)| site.name() != *name) {
+    let is_first = !context.held.is_pending();
+    let start = context.out.offset();
+    let result = execute(executor, context, queue, transaction, Some(route), origin).await;
+    if is_assigned && route.writes && site.stands_in_for(route.home) {
         site.stand_ins.record(&context.caller.written);
     }
-    let answered = result?;
-    queue.advance(answered.count);
-    match (site, answered.outcome) {
-        (None, _) | (_, Outcome::Stopped) => {}
-        (Some(site), Outcome::AdoptedMetadata) => {
-            Box::pin(relay::share_metadata(site, context)).await;
-        }
-        (Some(site), _) => admission.succeed(site).await,
+    if replies::may_leave(context) || result.as_ref().is_err_and(|it| !it.is_ordinary()) {
+        return result;
     }
-    Ok(answered)
+    // The caller inspects an error or the reply of a blocking command at once, and a read can be
+    // repeated only while it is still queued.
+    let is_repeatable = !route.writes && is_first && transaction.is_none();
+    match &result {
+        Ok(answered) if !is_repeatable && queue.first().blocking().is_none() => {
+            context.held.push(HeldReply {
+                range: start..context.out.offset(),
+                count: answered.count,
+                writes: route.writes,
+                is_in_doubt: false,
+            });
+        }
+        _ if Box::pin(replies::settle(context)).await.is_ok() => {}
+        _ => {
+            context.out.split_off(start);
+            return Err(if route.writes {
+                CommandError::Unconfirmed
+            } else {
+                CommandError::Delayed
+            });
+        }
+    }
+    result
 }
 
 /// True if the next command or transaction has a script whose last run was slow, so that the script
@@ -193,7 +226,7 @@ async fn execute(
 
 /// Returns the route of the next command, which tells which node must run the command. Returns
 /// `None` if the command only concerns the connection, or will be refused.
-pub(super) fn route_of(
+fn route_of(
     queue: &CommandQueue,
     transaction: Option<&Transaction>,
     context: &Context,
@@ -214,7 +247,7 @@ async fn seek_home(
     route: Route,
     origin: Origin<'_>,
 ) -> CommandResult<Placement> {
-    let site = context.site()?;
+    let _ = replies::settle(context).await;
     while !(queue.has_doubts() && route.writes) {
         context.client.check_token(context.port)?;
         // Under memory pressure, commands are relayed one at a time, so that many replies do not
@@ -224,8 +257,8 @@ async fn seek_home(
         } else {
             queue.separate(1);
         }
-        let request = OutgoingRelay::new(queue.together(), transaction, route, origin.relayed_in());
-        match request.place(site, context).await {
+        let request = OutgoingRelay::new(queue.together(), transaction, route);
+        match request.place(origin, context).await {
             Err(CommandError::Unanswered) => queue.doubt(request.commands.len()),
             result => return result,
         }

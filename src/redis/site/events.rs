@@ -11,11 +11,13 @@ use tokio::time::sleep;
 use super::arrivals::Arrivals;
 use super::threads::RelayThreads;
 use super::waiters::{self, WaiterNews};
-use super::{TICK, gauges, site_of};
+use super::{TICK, accession, gauges};
 use crate::core::id::{Scope, Zone};
-use crate::core::wire::relay::{RelayId, encode_head};
 use crate::redis::exec::Executor;
 use crate::service::site::{RelayChannel, SiteEvent};
+
+/// A node closes its clients' connections once it has had no home for this long.
+const HOMELESS_MS: u64 = 5_000;
 
 /// Handles the events of the `Site` actor, until that actor and its connections have ended.
 pub(crate) async fn serve(
@@ -50,7 +52,7 @@ fn handle(
     arrivals: &Rc<Arrivals>,
     waiters: &UnboundedSender<WaiterNews>,
 ) {
-    let site = site_of(executor);
+    let site = &executor.port.site;
     match event {
         SiteEvent::PeerLinked(channel, peer_site) => {
             executor.port.metadata.note_new_link();
@@ -69,69 +71,73 @@ fn handle(
         SiteEvent::WaiterSignalled(peer, message) => {
             let _ = waiters.send(WaiterNews::Message(peer, message));
         }
-        SiteEvent::StandInsShared(writes) => site.stand_ins.record(&writes),
-        SiteEvent::HomeReleased(channel, id, scope) => {
-            spawn_local(hand_over(executor.clone(), channel, id, scope));
+        SiteEvent::StandInsShared(writes, true) => site.stand_ins.record(&writes),
+        SiteEvent::StandInsShared(writes, false) => site.stand_ins.expect(&writes),
+        SiteEvent::Surveyed(channel, id) => {
+            spawn_local(accession::answer_survey(executor.clone(), channel, id));
         }
-        SiteEvent::HistoryReceived(scope, history, adopted) => {
-            match scope {
-                Scope::Assigned => site.stand_ins.import(&history),
-                Scope::Site | Scope::Global => executor.port.import(scope, history),
-            }
-            let _ = adopted.send(());
+        SiteEvent::TermBegan(term) => {
+            spawn_local(accession::prepare(executor.clone(), term));
         }
+        SiteEvent::WritesDropped(caps) => executor.port.metadata.drop_writes(&caps),
     }
 }
 
-/// Keeps a peer up to date until the connection ends. The peer gets this node's cached scripts,
-/// this node's published messages, and the record of the writes that this site has made on behalf
-/// of an unreachable site.
+/// Keeps a peer up to date until the connection ends. The peer gets this node's cached scripts
+/// and published messages.
 async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zone) {
-    let site = site_of(&executor);
+    let site = &executor.port.site;
     let store = &executor.store;
     let messages = async {
         let available = store.available_part(store.metadata()).await;
         let metadata = available.unwrap_or_else(|_| store.metadata());
         site.publisher.feed(&channel, &peer_site, metadata).await;
     };
-    let shares_stand_ins = *site.name() == peer_site && !site.roles.assignments.is_empty();
     tokio::select! {
         biased;
         () = channel.ended() => {}
-        () = site.stand_ins.keep_sharing(&channel), if shares_stand_ins => {}
         () = site.scripting.keep_sharing(&channel) => {}
         () = messages => {}
     }
     site.publisher.detach(&channel);
 }
 
-async fn hand_over(executor: Rc<Executor>, channel: Arc<RelayChannel>, id: RelayId, scope: Scope) {
-    let site = site_of(&executor);
-    site.scripting.share(&channel).await;
-    let history = match scope {
-        Scope::Assigned => site.stand_ins.export(),
-        Scope::Site | Scope::Global => executor.port.metadata_of(scope).export(Some(scope)),
-    };
-    channel.respond(id, encode_head(&history, 0).into()).await;
-}
-
 async fn tick(executor: &Executor, threads: &RelayThreads, arrivals: &Rc<Arrivals>) {
-    let site = site_of(executor);
+    let site = &executor.port.site;
     let metrics = executor.store.handle().metrics();
     gauges::start(site, metrics);
     loop {
-        *executor.port.metadata.slow_owners.lock() =
-            site.handle.read(|view, now| view.homes.slow_peers(now));
+        close_clients_without_home(executor);
         arrivals.report_losses();
         gauges::update(site, metrics, threads.running(), arrivals.bytes());
         sleep(TICK).await;
     }
 }
 
+/// Closes the connections that have been without a home for `HOMELESS_MS`, so that their clients try
+/// another node.
+fn close_clients_without_home(executor: &Executor) {
+    let port = &executor.port;
+    if port
+        .site
+        .handle
+        .read(|view, now| view.homes.homeless_ms(now))
+        < HOMELESS_MS
+    {
+        return;
+    }
+    let now_us = port.uptime.now_us();
+    for client in port.clients.all() {
+        if now_us >= client.opened_us + HOMELESS_MS * 1_000 && !client.facts().is_at_sentinel {
+            port.clients.kill(&client);
+        }
+    }
+}
+
 /// Publishes Sentinel's `+switch-master` message whenever the endpoint of the site's home (the node
 /// that runs the site's commands) changes.
 async fn announce_homes(executor: Rc<Executor>) {
-    let site = site_of(&executor);
+    let site = &executor.port.site;
     let mut home = None;
     let mut endpoint = None;
     loop {
@@ -143,7 +149,11 @@ async fn announce_homes(executor: Rc<Executor>) {
             })
             .await;
         home = site.handle.read(|view, _| view.homes.home(Scope::Site));
-        let present = site.endpoints().home;
+        let Some(present) = site.endpoints().home else {
+            home = None;
+            sleep(TICK).await;
+            continue;
+        };
         if let Some(former) = endpoint.filter(|it| *it != present) {
             site.announce_switch(&former, &present);
         }

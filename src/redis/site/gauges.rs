@@ -41,7 +41,6 @@ pub(super) fn start(site: &SiteState, metrics: &Metrics) {
     }
     metrics.set_limit("redis-subscriptions-max-bytes", site.memory.subscriptions);
     metrics.redis_delegations.with_label_values::<&str>(&[]);
-    metrics.redis_fallbacks.with_label_values::<&str>(&[]);
 }
 
 /// Updates the gauges. `arriving_bytes` is the memory of the peers' messages that still wait for

@@ -14,12 +14,13 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::delays;
 use crate::core::Millis;
 use crate::core::id::Address;
-use crate::core::redis::home::{NextHop, Scope};
-use crate::core::roles::KeyHome;
+use crate::core::redis::home::NextHop;
+use crate::core::wire::election::Term;
 use crate::core::wire::relay::{
-    CLOSED, DELAYED, RelayRequest as RequestHead, RelayResponse, RelayedHistory, decode_head,
+    CLOSED, DELAYED, RelayRequest as RequestHead, RelayResponse, RelaySender, decode_head,
     encode_head,
 };
 use crate::redis::commands::context::Context;
@@ -34,9 +35,11 @@ use crate::redis::resp::outage::Outage;
 use crate::redis::state::site::SiteState;
 use crate::service::site::{CallbackRequest, HomePermit, RelayFailure, SiteView};
 
-/// The time for which a command tries to reach its home (the node that should run it). After that,
-/// a command that can grant a lock fails, and any other command runs on this node instead.
+/// The time for which a command tries to reach its home (the node that must run it).
 const SEARCH_TIME: Duration = Duration::from_secs(5);
+
+/// After a wait of this length, a command checks that its client is still there.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
@@ -52,79 +55,47 @@ pub(super) struct OutgoingRelay<'r> {
     /// The route of the first command, which decides where the message goes.
     first: Route,
     all: Route,
-    /// The scope (site, global or assigned keys) for which a peer has relayed the commands to this
-    /// node; `None` for this node's own client.
-    relayed_in: Option<Scope>,
 }
 
-/// The permission to run a command on this node. Another node can take over as the home (the node
-/// that runs a scope's commands) only after this permit is dropped.
-#[derive(Debug, Default)]
-pub(super) struct RelayPermit {
-    permits: [Option<HomePermit>; Scope::ALL.len()],
-    /// The node that should have run the command but has refused it, with the scope for which that
-    /// node is the home.
-    refused_by: Option<(Scope, Address)>,
+/// The node that must get a command next.
+#[derive(Debug)]
+enum Place {
+    Here(HomePermit),
+    /// The home of this node's site.
+    Home(Address),
+    /// The home of the site that serves the command's keys. The permit is that of this node, as
+    /// the home of its own site.
+    OtherSite(Address, HomePermit),
+    /// No home is ready.
+    Nowhere,
 }
 
-impl RelayPermit {
-    /// Returns a permit without waiting, if the command needs no relaying because this node is the
-    /// home (the executing node) of every scope on its route.
-    pub(super) fn at_once(site: &SiteState, origin: Origin, route: Route) -> Option<Self> {
-        site.handle.read(|view, now| {
-            let mut admission = Self::default();
-            for &scope in scopes(origin.relayed_in(), route) {
-                let permit = admit(site, view, scope, route, now).ok()?;
-                admission.permits[scope as usize] = Some(permit);
-            }
-            Some(admission)
-        })
-    }
-
-    /// Records that the command has succeeded on this node. If the responsible node (its home) had
-    /// refused the command, later commands avoid that home for a while. The home is avoided only
-    /// after a success elsewhere, because a refusal may have a cause that all nodes share, such as
-    /// full stores. The site's nodes must then keep using the same home.
-    pub(super) async fn succeed(&self, site: &SiteState) {
-        if let Some((scope, home)) = self.refused_by {
-            site.handle.avoid(scope, home).await;
-        }
-    }
+/// Says where a command with this `route` goes from this node.
+fn locate(site: &SiteState, view: &SiteView, route: Route, now: Millis) -> CommandResult<Place> {
+    let homes = &view.homes;
+    let assigned = site.site_of(route.home, homes)?;
+    let queue = site.queue_site(route.home).filter(|_| route.is_decision);
+    let admitted = match queue.and_then(|it| homes.hop_without_queue(it, now)) {
+        Some(hop) => Err(hop),
+        None => view.admit(now),
+    };
+    let hop = assigned.map(|it| homes.hop_for_assigned(it, route.is_decision, now));
+    Ok(match (admitted, hop) {
+        (Ok(permit), None | Some(NextHop::Here)) => Place::Here(permit),
+        (Ok(permit), Some(NextHop::To(home))) => Place::OtherSite(home, permit),
+        (Err(NextHop::To(home)), _) => Place::Home(home),
+        (Err(NextHop::OutOfReach), _) => return Err(CommandError::QueueOutOfReach),
+        (Err(NextHop::OldPeer(peer)), _) => return Err(CommandError::OldPeer(peer)),
+        (Ok(_) | Err(NextHop::Here | NextHop::Wait), _) => Place::Nowhere,
+    })
 }
 
-fn admit(
-    site: &SiteState,
-    view: &SiteView,
-    scope: Scope,
-    route: Route,
-    now: Millis,
-) -> Result<HomePermit, NextHop> {
-    let needed_queue = site.queue_site(route.home).filter(|_| route.is_decision);
-    if let Some(hop) = needed_queue.and_then(|it| view.homes.hop_without_queue(it, now)) {
-        return Err(hop);
-    }
-    let is_decision = route.is_decision_in(scope);
-    match site
-        .site_of(route.home)
-        .filter(|_| scope == Scope::Assigned)
-    {
-        Some(name) => view.admit_assigned(name, is_decision, now),
-        None => view.admit(scope, is_decision, now),
-    }
-}
-
-fn awaits_handover(site: &SiteState, scope: Scope) -> bool {
-    site.handle
-        .read(|view, now| view.homes.awaits_handover(scope, now))
-}
-
-/// Returns the scopes whose homes (executing nodes) a command must still pass through, in order.
-fn scopes(relayed_in: Option<Scope>, route: Route) -> &'static [Scope] {
-    match (relayed_in, route.home.scope()) {
-        (Some(Scope::Global), _) => &[Scope::Global],
-        (_, Scope::Global) => &[Scope::Site, Scope::Global],
-        (_, Scope::Assigned) => &[Scope::Site, Scope::Assigned],
-        (_, Scope::Site) => &[Scope::Site],
+/// Returns a permit without waiting, if this node must run a command with this `route`.
+pub(super) fn admit_at_once(context: &Context, route: Route) -> Option<HomePermit> {
+    let site = &context.port.site;
+    match site.handle.read(|view, now| locate(site, view, route, now)) {
+        Ok(Place::Here(permit)) => Some(permit),
+        _ => None,
     }
 }
 
@@ -132,29 +103,20 @@ fn scopes(relayed_in: Option<Scope>, route: Route) -> &'static [Scope] {
 #[derive(Debug)]
 pub(super) enum Placement {
     /// This node runs the first command.
-    Here(RelayPermit),
+    Here(HomePermit),
     /// Another node has answered this many commands, and the output has their replies. The number
     /// is zero if a peer has relayed the commands here although this node is not responsible for
     /// them.
     Answered(usize),
 }
 
-/// The result of taking commands to the home (the executing node) of one scope.
-enum Passage {
-    /// This node is the scope's home, or runs the command because the home is unavailable.
-    Here,
-    Answered(usize),
-    /// The search must start again: this node has stopped being its site's home since it accepted
-    /// the command.
-    Outdated,
-}
-
-/// The node to which commands are sent: their home (the node responsible for running them), or an
-/// owner of their keys to which they are delegated.
+/// The node to which commands are sent.
 #[derive(Clone, Copy)]
 enum Recipient<'a> {
-    Home(Address),
-    Owner(Address, &'a mpsc::Sender<CallbackRequest>),
+    Home,
+    OtherSite,
+    /// The serving owner to which the home of the given term delegates the commands.
+    Owner(Term, &'a mpsc::Sender<CallbackRequest>),
 }
 
 /// The result of sending the commands to one node.
@@ -171,7 +133,6 @@ impl<'r> OutgoingRelay<'r> {
         commands: &'r [Command],
         transaction: Option<&'r Transaction>,
         first: Route,
-        relayed_in: Option<Scope>,
     ) -> Self {
         let alike = commands
             .iter()
@@ -182,7 +143,6 @@ impl<'r> OutgoingRelay<'r> {
             queued: transaction.map(Transaction::commands),
             first,
             all: alike.fold(first, Route::join),
-            relayed_in,
         }
     }
 
@@ -191,75 +151,87 @@ impl<'r> OutgoingRelay<'r> {
     /// any other error, none has had an effect.
     pub(super) async fn place(
         &self,
-        site: &SiteState,
+        origin: Origin<'_>,
         context: &mut Context<'_>,
     ) -> CommandResult<Placement> {
-        let deadline = Instant::now() + SEARCH_TIME;
+        let port = context.port;
+        let locate = |view: &SiteView, now| locate(&port.site, view, self.first, now);
+        let began_at = Instant::now();
+        let deadline = began_at + SEARCH_TIME;
+        let mut error = CommandError::NoHome;
+        let mut pause = PAUSE_MIN;
         loop {
-            if let Some(placement) = self.pass_all(site, context, deadline).await? {
-                return Ok(placement);
+            self.hold_after_pause(context).await;
+            if began_at.elapsed() >= PATIENCE {
+                delays::check_client(context).await;
             }
-            if Instant::now() >= deadline {
-                return Err(CommandError::NoHome);
+            let attempt = match (port.site.handle.read(locate)?, origin) {
+                (Place::Here(permit), _) => return Ok(Placement::Here(permit)),
+                // Only the client's node waits, because only it can tell whether the client stays.
+                (Place::Home(_) | Place::Nowhere, Origin::Peer) | (_, Origin::OtherSite) => {
+                    return Ok(Placement::Answered(0));
+                }
+                _ if port.shutdown.is_overdue() || Instant::now() >= deadline => return Err(error),
+                (Place::Nowhere, _) => {
+                    let is_placed =
+                        |view: &SiteView, now| !matches!(locate(view, now), Ok(Place::Nowhere));
+                    let _ = Box::pin(timeout_at(deadline, port.site.handle.until(is_placed))).await;
+                    continue;
+                }
+                (Place::Home(home), _) => self.send(home, Recipient::Home, context).await,
+                (Place::OtherSite(home, _permit), _) => {
+                    self.send_to_other_site(home, context).await?
+                }
+            };
+            match attempt {
+                Attempt::Answered(count) => return Ok(Placement::Answered(count)),
+                Attempt::Failed(RelayFailure::Unanswered) if self.all.writes => {
+                    return Err(CommandError::Unanswered);
+                }
+                Attempt::Failed(_) => {}
+                Attempt::Refused(refusal) if refusal == LONG_SPAN => {
+                    return Err(CommandError::Delayed);
+                }
+                Attempt::Refused(refusal) if refusal.is_transient() => error = refusal,
+                Attempt::Refused(refusal) => return Err(refusal),
             }
-            sleep(PAUSE_MIN).await;
+            sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
         }
     }
 
-    /// Takes the commands through each home (executing node) on their route. Returns `None` if this
-    /// node has lost its own role as a home meanwhile, and the search must begin again. Returning
-    /// drops this node's permit, which would otherwise delay the handover to the next home.
-    async fn pass_all(
+    /// Sends the commands with this site's causal history, and afterwards makes this site depend on
+    /// the writes that the replies show.
+    async fn send_to_other_site(
         &self,
-        site: &SiteState,
+        home: Address,
         context: &mut Context<'_>,
-        deadline: Instant,
-    ) -> CommandResult<Option<Placement>> {
-        let mut admission = RelayPermit::default();
-        for &scope in scopes(self.relayed_in, self.first) {
-            let leaves_site = scope != Scope::Site && self.relayed_in != Some(scope);
-            let history = context.port.metadata_of(scope);
-            if leaves_site {
-                history.follow(&context.port.metadata);
-            }
-            match self
-                .pass(site, scope, &mut admission, context, deadline)
-                .await?
-            {
-                Passage::Here => {}
-                Passage::Answered(count) => {
-                    if leaves_site {
-                        Box::pin(context.store.catch_up_with(history)).await;
-                    }
-                    return Ok(Some(Placement::Answered(count)));
-                }
-                Passage::Outdated => return Ok(None),
-            }
-            if admission.permits[scope as usize].is_none() {
-                let fallbacks = &context.store.handle().metrics().redis_fallbacks;
-                fallbacks.with_label_values::<&str>(&[]).inc();
-            }
+    ) -> CommandResult<Attempt> {
+        // The other site would wait for the commands' dependencies, which this node does not
+        // replicate until its long transaction or script ends.
+        if context.store.handle().is_in_long_span() {
+            return Err(LONG_SPAN);
         }
-        Ok(Some(Placement::Here(admission)))
+        let history = &context.port.assigned_metadata;
+        history.follow(&context.port.metadata);
+        let attempt = self.send(home, Recipient::OtherSite, context).await;
+        if matches!(attempt, Attempt::Answered(_)) {
+            Box::pin(context.store.catch_up_with(history)).await;
+        }
+        Ok(attempt)
     }
 
     /// Has an owner of the commands' keys run them, and returns the number of answered commands.
     /// The other commands have had no effect, unless the result is [`CommandError::Unanswered`].
     pub(super) async fn delegate(
         &self,
-        site: &SiteState,
         owner: Address,
+        term: Term,
         callbacks: &mpsc::Sender<CallbackRequest>,
         context: &mut Context<'_>,
     ) -> CommandResult<usize> {
-        self.hold_after_pause(site, context).await;
         match self
-            .send(
-                site,
-                self.all.history(),
-                Recipient::Owner(owner, callbacks),
-                context,
-            )
+            .send(owner, Recipient::Owner(term, callbacks), context)
             .await
         {
             Attempt::Answered(count) => Ok(count),
@@ -271,103 +243,11 @@ impl<'r> OutgoingRelay<'r> {
         }
     }
 
-    /// Sends the commands to the home (the executing node) of `scope`, unless this node is that
-    /// home or must run them in the home's place.
-    async fn pass(
-        &self,
-        site: &SiteState,
-        scope: Scope,
-        admission: &mut RelayPermit,
-        context: &mut Context<'_>,
-        deadline: Instant,
-    ) -> CommandResult<Passage> {
-        let is_decision = self.first.is_decision_in(scope);
-        let admit = |view: &SiteView, now| admit(site, view, scope, self.first, now);
-        let may_pass_on = self
-            .relayed_in
-            .is_none_or(|it| it == Scope::Site && scope != it);
-        let mut error = CommandError::NoHome;
-        let mut pause = PAUSE_MIN;
-        loop {
-            self.hold_after_pause(site, context).await;
-            // A write to a global key must not fall back to this node while the node may lack the
-            // writes of other sites. The write could repeat what another site did while this node
-            // was away.
-            let lacks_writes = scope == Scope::Global
-                && site
-                    .handle
-                    .read(|view, _| view.homes.awaits_other_sites(scope));
-            let may_fall_back = !(is_decision || self.first.writes && lacks_writes);
-            match site.handle.read(admit) {
-                Ok(permit) => {
-                    admission.permits[scope as usize] = Some(permit);
-                    return Ok(Passage::Here);
-                }
-                Err(hop) if hop != NextHop::HereSoon && !may_pass_on => {
-                    return Ok(Passage::Answered(0));
-                }
-                Err(NextHop::OutOfReach) => return Err(CommandError::QueueOutOfReach),
-                Err(_) if context.port.shutdown.is_overdue() => return Err(error),
-                Err(NextHop::Fallback) if may_fall_back => return Ok(Passage::Here),
-                Err(NextHop::Fallback) if scope == Scope::Assigned => return Ok(Passage::Outdated),
-                // The wait for the handover ignores the deadline, because the former home may be
-                // finishing a long script.
-                Err(NextHop::HereSoon) if awaits_handover(site, scope) => {
-                    let is_over = |view: &SiteView, now| {
-                        admit(view, now).err() != Some(NextHop::HereSoon)
-                            || !view.homes.awaits_handover(scope, now)
-                    };
-                    Box::pin(site.handle.until(is_over)).await;
-                }
-                // Commands do not go to another site during a long transaction or script. That site
-                // would wait for the commands' dependencies, which this node does not replicate
-                // until the long transaction or script ends.
-                Err(NextHop::To(_))
-                    if scope != Scope::Site && context.store.handle().is_in_long_span() =>
-                {
-                    return Err(LONG_SPAN);
-                }
-                Err(_) if Instant::now() >= deadline => {
-                    return may_fall_back.then_some(Passage::Here).ok_or(error);
-                }
-                Err(NextHop::To(home)) => {
-                    match self.send(site, scope, Recipient::Home(home), context).await {
-                        Attempt::Answered(count) => return Ok(Passage::Answered(count)),
-                        Attempt::Failed(RelayFailure::Unanswered) if self.all.writes => {
-                            return Err(CommandError::Unanswered);
-                        }
-                        Attempt::Failed(_) => {}
-                        Attempt::Refused(refusal) if refusal == LONG_SPAN => {
-                            return Err(CommandError::Delayed);
-                        }
-                        Attempt::Refused(_) if may_fall_back => {
-                            admission.refused_by = Some((scope, home));
-                            return Ok(Passage::Here);
-                        }
-                        Attempt::Refused(refusal) if refusal.is_transient() => error = refusal,
-                        Attempt::Refused(refusal) => return Err(refusal),
-                    }
-                    sleep(pause).await;
-                    pause = PAUSE_MAX.min(pause * 2);
-                }
-                Err(hop) => {
-                    let change = site
-                        .handle
-                        .until(|view, now| admit(view, now).err() != Some(hop));
-                    let _ = Box::pin(timeout_at(deadline, change)).await;
-                }
-            }
-        }
-    }
-
     /// Sleeps briefly after a pause of this process, so that the connection can drop a write whose
     /// client has hung up meanwhile.
-    async fn hold_after_pause(&self, site: &SiteState, context: &Context<'_>) {
-        if self.all.writes
-            && site
-                .handle
-                .read(|view, now| view.homes.is_waking(now) || view.homes.has_stalled(now))
-        {
+    async fn hold_after_pause(&self, context: &Context<'_>) {
+        let site = &context.port.site.handle;
+        if self.all.writes && site.read(|view, now| view.homes.pauses.is_waking(now)) {
             context.store.count_pause_refusal();
             sleep(PAUSE_MIN).await;
         }
@@ -375,12 +255,12 @@ impl<'r> OutgoingRelay<'r> {
 
     async fn send(
         &self,
-        site: &SiteState,
-        scope: Scope,
+        peer: Address,
         recipient: Recipient<'_>,
         context: &mut Context<'_>,
     ) -> Attempt {
-        let (Recipient::Home(peer) | Recipient::Owner(peer, _)) = recipient;
+        let port = context.port;
+        let site = &port.site;
         let bytes = self
             .all_commands()
             .map(|it| it.request.encoded_size_max())
@@ -393,15 +273,23 @@ impl<'r> OutgoingRelay<'r> {
             context.out.unpin();
             return Attempt::Failed(RelayFailure::NotTaken);
         };
+        let (sender, history) = match recipient {
+            Recipient::Home => (RelaySender::Peer, port.metadata.export()),
+            Recipient::OtherSite => (RelaySender::OtherSite, port.assigned_metadata.export()),
+            Recipient::Owner(term, _) => {
+                let serving = Option::clone(&port.metadata.serving.get()).unwrap_or_default();
+                (
+                    RelaySender::Home(term, serving),
+                    port.metadata.export_with_writes(),
+                )
+            }
+        };
         let head = RequestHead {
-            scope,
+            sender,
             client: context.client.to_relayed(context.out.is_resp3),
-            history: context
-                .port
-                .metadata_of(scope)
-                .export(self.all.decides().filter(|it| *it == scope)),
+            history,
             transaction: self.queued.map(|_| match recipient {
-                Recipient::Home(_) => context.watches.to_vec(),
+                Recipient::Home | Recipient::OtherSite => context.watches.to_vec(),
                 Recipient::Owner(..) => watch::for_owner(context),
             }),
         };
@@ -411,7 +299,7 @@ impl<'r> OutgoingRelay<'r> {
         let message = self.encode(&head, bytes);
         let exchange = async {
             match recipient {
-                Recipient::Home(_) => channel.relay(message).await,
+                Recipient::Home | Recipient::OtherSite => channel.relay(message).await,
                 Recipient::Owner(_, callbacks) => {
                     channel.delegate(message, callbacks.clone()).await
                 }
@@ -471,30 +359,13 @@ impl<'r> OutgoingRelay<'r> {
                 None => Attempt::Failed(RelayFailure::NotTaken),
             };
         }
-        let shared = context.port.metadata_of(sent.scope);
-        let deciding_in = self.all.decides().filter(|it| *it == sent.scope);
-        shared.advance(
-            &sent.history.metadata,
-            &response.metadata,
-            &response.written,
-            deciding_in,
-        );
-        if self.all.history() == Scope::Site || matches!(recipient, Recipient::Owner(..)) {
-            shared.add_written(&response.written);
-        }
-        if self.all.home == KeyHome::Global && sent.scope != Scope::Global {
-            // This node keeps a record of the writes to global keys. One node may run both the
-            // site's commands and the commands on global keys. If that node crashes, its successor
-            // asks this node for the record.
-            let decisions = self
-                .all
-                .decides()
-                .map_or_default(|_| response.written.clone());
-            let history = RelayedHistory {
-                metadata: response.metadata,
-                decided: decisions,
-            };
-            context.port.global_metadata.import(Scope::Global, &history);
+        let history = match recipient {
+            Recipient::Home | Recipient::Owner(..) => &context.port.metadata,
+            Recipient::OtherSite => &context.port.assigned_metadata,
+        };
+        history.advance(&sent.history.metadata, &response.metadata);
+        if matches!(recipient, Recipient::Owner(..)) {
+            history.add_written(&response.written);
         }
         context.caller.written.merge(&response.written);
         context.watches.adopt(response.watched);
@@ -511,8 +382,10 @@ impl<'r> OutgoingRelay<'r> {
 
 /// Sends this node's causal metadata to the site's home (the node that runs the site's commands).
 /// If there is no home at the moment, the next command carries the metadata.
-pub(super) async fn share_metadata(site: &SiteState, context: &mut Context<'_>) {
-    let _ = OutgoingRelay::new(&[], None, Route::LEAST, None)
-        .place(site, context)
-        .await;
+pub(super) async fn share_metadata(context: &mut Context<'_>) {
+    let site = &context.port.site.handle;
+    let request = OutgoingRelay::new(&[], None, Route::LEAST);
+    if site.read(|view, now| view.homes.has_home(now)) {
+        let _ = request.place(Origin::Client(&|_, _| {}), context).await;
+    }
 }

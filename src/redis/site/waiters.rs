@@ -18,9 +18,8 @@ use tokio::time::{MissedTickBehavior, interval};
 use self::blocked::Blocked;
 use self::outbox::Outbox;
 use self::room::WaiterTable;
-use super::{TICK, site_of};
-use crate::core::id::{Address, Key};
-use crate::core::sharding::placement::key_hash;
+use super::TICK;
+use crate::core::id::Address;
 use crate::core::wire::relay::WaiterMessage;
 use crate::redis::exec::Executor;
 use crate::redis::state::tickets::TicketEvent;
@@ -41,7 +40,7 @@ pub(super) async fn serve(
     own: UnboundedSender<WaiterNews>,
     mut news: UnboundedReceiver<WaiterNews>,
 ) {
-    let Some(mut tickets) = site_of(&executor).tickets.take_events() else {
+    let Some(mut tickets) = executor.port.site.tickets.take_events() else {
         return;
     };
     let outbox = Outbox::new(executor.clone(), own);
@@ -78,12 +77,9 @@ fn receive(
     room: &mut WaiterTable,
     blocked: &Blocked,
 ) {
-    // `Wait` registers each key of a blocked command separately, so the key's hash is part of the
-    // waiter's ID.
-    let single = |ticket, key: &Key| ((node, ticket), key_hash(key.as_bytes()));
     match message {
         WaiterMessage::Wake(ticket) => blocked.wake(ticket),
-        WaiterMessage::Hold { ms } => site_of(executor).tickets.hold_pops(ms),
+        WaiterMessage::Hold { ms } => executor.port.site.tickets.hold_pops(ms),
         WaiterMessage::List {
             ticket,
             part,
@@ -91,12 +87,5 @@ fn receive(
             waited_us,
         } => room.list(((node, ticket), part), keys, waited_us),
         WaiterMessage::Unlist(ticket, part) => room.unlist(((node, ticket), part)),
-        WaiterMessage::Wait {
-            ticket,
-            key,
-            wanted,
-            waited_us,
-        } => room.list(single(ticket, &key), vec![(key, wanted)], waited_us),
-        WaiterMessage::Leave(ticket, key) => room.unlist(single(ticket, &key)),
     }
 }

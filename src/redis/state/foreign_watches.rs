@@ -9,9 +9,9 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::core::id::Key;
-use crate::core::redis::home::Tenure;
 use crate::core::request::KeyOutcome;
 use crate::core::store::WatchStamps;
+use crate::core::wire::election::Term;
 use crate::service::ServiceError;
 
 #[derive(Debug)]
@@ -30,16 +30,16 @@ impl ForeignWatches {
 
     /// Returns the WATCH stamp of `key`, a number that stays valid until the key changes. If the
     /// key has no stamp, the method creates one if `watches` is true, and otherwise returns `None`.
-    /// The result also depends on `tenure` (the period with the same executing node), because
-    /// another node may have written the key between two tenures.
-    pub(crate) fn stamp(&self, key: &Key, watches: bool, tenure: Tenure) -> Option<u64> {
+    /// The result also depends on the home's `term`, because another node may have written the key
+    /// between two terms of this node.
+    pub(crate) fn stamp(&self, key: &Key, watches: bool, term: Term) -> Option<u64> {
         let mut stamps = self.lock();
         let stamp = if watches {
             stamps.watch(key, self.seed)
         } else {
             stamps.stamp(key)?
         };
-        Some(stamp.wrapping_mul(2 * tenure + 1))
+        Some(stamp.wrapping_mul(term << 1 | 1))
     }
 
     pub(crate) fn note_changes<'k>(&self, keys: impl Iterator<Item = &'k Key>) {

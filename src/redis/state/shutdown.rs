@@ -1,14 +1,9 @@
 //! The graceful shutdown of the Redis port. It finishes before the node stops serving, so that no
 //! command gets an error (ADR 44).
 //!
-//! A client whose connection closes reconnects to another node at once, and must find its writes
-//! there. The shutdown therefore takes these steps:
-//!
-//! 1. The Redis port waits until the nearby replicas have all its writes so far. From then on, each
-//!    pipeline waits in the same way before its last reply is sent.
-//! 2. The Redis port refuses new connections, so a load balancer sends them to other nodes.
-//! 3. Each connection closes between two pipelines, so a client can safely resend any unanswered
-//!    command.
+//! The Redis port first refuses new connections, so a load balancer sends them to other nodes. Each
+//! connection then closes between two pipelines, so a client can safely resend any unanswered
+//! command.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,12 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::redis::lua::ELAPSED_MAX;
-use crate::service::{NodeSession, SharedValue};
-
-/// The longest wait during a shutdown for nearby replicas to receive the Redis port's writes. The
-/// time is enough for the nodes to which clients fail over, and short enough that a slow link
-/// hardly delays replies.
-const FLUSH_TIME: Duration = Duration::from_millis(100);
+use crate::service::SharedValue;
 
 /// During a shutdown, a connection is not closed before it has reached this age. A younger
 /// connection may belong to a web request that is still running.
@@ -141,9 +131,8 @@ impl Shutdown {
         self.is_closing.wait_for(|it| *it).await;
     }
 
-    pub(crate) async fn run(&self, store: &NodeSession, refuse_connections: impl FnOnce()) {
+    pub(crate) async fn run(&self, refuse_connections: impl FnOnce()) {
         self.has_begun.store(true, Ordering::SeqCst);
-        flush(store).await;
         refuse_connections();
         self.is_closing.set(true);
         let deadline = Instant::now() + CLOSING_TIME;
@@ -202,10 +191,4 @@ impl Shutdown {
         self.is_closing.wait_for(|it| *it).await;
         sleep_until(grown_at).await;
     }
-}
-
-/// Waits up to `FLUSH_TIME` until the nearby replicas have the writes that were made through the
-/// Redis port.
-pub(crate) async fn flush(store: &NodeSession) {
-    let _ = timeout(FLUSH_TIME, store.flush()).await;
 }

@@ -1,5 +1,5 @@
-//! The state of the Redis port that exists only on a node with `--redis-site` (ADR 48). The choice
-//! of the homes (the nodes that run the commands) is not made here, but by the `Site` actor.
+//! The state of the Redis port that concerns its site (ADR 48). The election of the homes (the nodes
+//! that run the commands) is not held here, but by the `Site` actor.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,11 +10,13 @@ use super::stand_ins::StandIns;
 use super::tickets::TicketOffice;
 use crate::config::{Settings, SiteMemory};
 use crate::core::id::{Key, Scope, Zone};
+use crate::core::redis::home::Homes;
 use crate::core::roles::{KeyHome, KeyRoles};
 use crate::core::wire::relay::SiteReport;
 use crate::redis::keyspace::names::Database;
 use crate::redis::pubsub::channels::{Channels, SWITCH_MASTER};
 use crate::redis::pubsub::publisher::Publisher;
+use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::scripts::Scripting;
 use crate::service::site::SiteHandle;
 
@@ -25,8 +27,7 @@ const USUAL_SERVICE: &str = "mymaster";
 /// the length limit of each name.
 const SERVICES_MAX: usize = 64;
 
-/// The state that the Redis port has only on a node with `--redis-site`: for relaying commands, and
-/// for scripts, channels and blocked commands.
+/// The state for relaying commands, and for scripts, channels and blocked commands.
 #[derive(Debug)]
 pub(crate) struct SiteState {
     pub(crate) handle: SiteHandle,
@@ -51,9 +52,9 @@ pub(crate) struct SiteState {
 #[derive(Debug)]
 pub(crate) struct SiteEndpoints {
     pub(crate) own: (String, u16),
-    /// The endpoint of the home (the node that runs the site's commands), or this node's own
-    /// endpoint while this node knows no home.
-    pub(crate) home: (String, u16),
+    /// The endpoint of the home (the node that runs the site's commands). During an election, it is
+    /// this node's own endpoint, because any node relays commands. `None` without a home.
+    pub(crate) home: Option<(String, u16)>,
     /// The endpoints of all other nodes that are up.
     pub(crate) others: Vec<(String, u16)>,
     /// The Sentinel endpoints of the other nodes that have a Sentinel port.
@@ -119,23 +120,41 @@ impl SiteState {
         }
     }
 
-    /// Returns the site that keys with this `home` are assigned to, if any.
-    pub(crate) fn site_of(&self, home: KeyHome) -> Option<&Zone> {
+    /// Returns the site that serves the keys with this `home` for all sites, or `None` if each site
+    /// serves them itself.
+    pub(crate) fn site_of<'s>(
+        &'s self,
+        home: KeyHome,
+        homes: &'s Homes,
+    ) -> CommandResult<Option<&'s Zone>> {
         match home {
-            KeyHome::Assigned(index) => Some(self.roles.assignments.site(index)),
-            KeyHome::Site | KeyHome::Global | KeyHome::Several => None,
+            KeyHome::Assigned(index) => Ok(Some(self.roles.assignments.site(index))),
+            KeyHome::Global => homes.global_site().map(Some).ok_or(CommandError::unsupported(
+                "no region serves the global keys; name one at every node with --redis-global-site",
+            )),
+            KeyHome::Site | KeyHome::Several => Ok(None),
         }
+    }
+
+    /// True if the keys with this `home` belong to another site, in whose place this home runs their
+    /// commands.
+    pub(crate) fn stands_in_for(&self, home: KeyHome) -> bool {
+        self.handle.read(|view, _| {
+            let site = self.site_of(home, &view.homes);
+            site.is_ok_and(|it| it.is_some_and(|it| *it != self.name))
+        })
     }
 
     pub(crate) fn endpoints(&self) -> SiteEndpoints {
         self.handle.read(|view, now| {
             let homes = &view.homes;
             let endpoint = |report: &SiteReport| report.member.endpoint.clone();
-            let peers = || homes.peers_in(Scope::Site, now);
+            let peers = || homes.peers.nodes_of(&self.name, now);
             let home = peers().find(|it| Some(it.0) == homes.home(Scope::Site));
             SiteEndpoints {
                 own: endpoint(homes.report()),
-                home: endpoint(home.map_or(homes.report(), |it| it.1)),
+                home: (homes.has_home(now))
+                    .then(|| endpoint(home.map_or(homes.report(), |it| it.1))),
                 others: peers().map(|it| endpoint(it.1)).collect(),
                 other_sentinels: peers()
                     .filter_map(|(_, it)| {

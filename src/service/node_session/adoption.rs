@@ -51,23 +51,6 @@ impl NodeSession {
         self.await_and_adopt(news).await;
     }
 
-    /// Waits for the writes in `theirs` that `peer` itself has made, and adds them to the session's
-    /// dependencies. Does nothing unless `peer`'s writes are delayed on its link to this node. This
-    /// node's own clients skip such delayed writes, but commands relayed by `peer` must see their
-    /// clients' earlier writes.
-    pub(crate) async fn await_withheld(&self, peer: Address, theirs: &Metadata) {
-        if self.refresh_backlog().await.is_err() || !self.shared.lock().is_withholding(peer) {
-            return;
-        }
-        let mut own = theirs.clone();
-        Arc::make_mut(&mut own.deps)
-            .clock
-            .retain(|writer, _| writer.member.address() == peer);
-        if !own.deps.clock.is_empty() {
-            self.await_and_adopt(own).await;
-        }
-    }
-
     /// Waits for the writes in `news`, and adds them to the session's dependencies. Does not wait
     /// for writes that are lost or that only down members have. Fails if the other writes do not
     /// arrive within `ADOPTION_TIME`.
@@ -234,20 +217,31 @@ impl NodeSession {
         let response = if self.handle().topology().owns(shard_range.shard()) {
             local::respond(self.handle(), operation).await?
         } else {
-            self.refresh_backlog().await?;
-            let forwarder = &self.router.forwarder;
-            // While replication is far behind, commands go only to the shard's preferred owner, and
-            // skip the writes that this owner lacks. The wait must therefore happen at that owner.
-            let has_backlog = self.shared.lock().has_backlog();
-            if has_backlog {
-                Box::pin(forwarder.to_preferred_owner(&operation, deadline)).await?
-            } else {
-                forwarder.to_near_owner(&operation, deadline).await?
-            }
+            self.await_at_other_owner(&operation, deadline).await?
         };
         match response {
             ForwardResponse::Part(part) => Ok(part),
             other => Err(into_error(other)),
+        }
+    }
+
+    async fn await_at_other_owner(
+        &self,
+        operation: &ForwardedOperation,
+        deadline: Deadline,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let forwarder = &self.router.forwarder;
+        if forwarder.serving_owners().is_some() {
+            return scatter::at_one_owner(self.handle(), forwarder, operation, deadline).await;
+        }
+        // While replication is far behind, commands skip the writes that their owner lacks. The
+        // wait must therefore happen at the owner that they most likely use.
+        self.refresh_backlog().await?;
+        let has_backlog = self.shared.lock().has_backlog();
+        if has_backlog {
+            Box::pin(forwarder.to_preferred_owner(operation, deadline)).await
+        } else {
+            forwarder.to_near_owner(operation, deadline).await
         }
     }
 }

@@ -6,7 +6,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::core::Millis;
 use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::gate::GroupRoom;
 use crate::core::id::Key;
@@ -56,8 +55,6 @@ pub(crate) struct GroupPlan {
     /// True if the previous run of the same script, or the same client's previous transaction, kept
     /// its span (an atomic set of writes) open for 100 ms or more.
     pub(crate) was_long: bool,
-    /// The uptime at which the group was admitted.
-    pub(crate) began_at: Millis,
     /// The reason why the group's writes are applied one by one. `None` if they are applied
     /// atomically, in a span.
     pub(crate) steps: Option<StepCause>,

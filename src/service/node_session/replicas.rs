@@ -1,5 +1,4 @@
-//! Counts the replicas that currently have a client's writes, for the Redis command WAIT and for a
-//! graceful shutdown.
+//! Counts the replicas that currently have a client's writes, for the Redis command WAIT.
 //!
 //! Each owner gets an empty read that depends on the writes. An owner that serves the read has the
 //! writes. This method works for the writes of any shard, and across reshards. It never counts an
@@ -32,7 +31,6 @@ const ROUND_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct ReplicaCount<'a> {
     router: &'a Router,
     metadata: Metadata,
-    asks_far_owners: bool,
     replicas: usize,
     has_lost_writes: bool,
 }
@@ -51,7 +49,6 @@ impl<'a> ReplicaCount<'a> {
                 deps: deps.into(),
                 ..Metadata::default()
             },
-            asks_far_owners: true,
             replicas: 0,
             has_lost_writes: false,
         }
@@ -84,14 +81,6 @@ impl<'a> ReplicaCount<'a> {
         }
     }
 
-    /// Waits until each nearby owner has received the writes that are already on their way to that
-    /// owner.
-    pub(super) async fn flush(mut self) {
-        self.asks_far_owners = false;
-        self.round(usize::MAX, Wait::Short(ROUND_WAIT.limit_ms()))
-            .await;
-    }
-
     async fn round(&mut self, wanted: usize, wait: Wait) {
         let topology = self.router.handle().topology();
         let ranges: Vec<_> = scatter::ranges(&topology.map)
@@ -99,9 +88,7 @@ impl<'a> ReplicaCount<'a> {
             .collect();
         let mut answers = FuturesUnordered::new();
         for (index, range) in ranges.iter().enumerate() {
-            let mut owners = topology.members(range.shard()).unwrap_or_default();
-            owners.retain(|it| self.asks_far_owners || topology.is_near(*it));
-            for owner in owners {
+            for owner in topology.members(range.shard()).unwrap_or_default() {
                 let request = PartRequest::without_keys(*range, self.metadata.clone(), None);
                 let answer = ask(self.router, owner, request, wait);
                 answers.push(async move { (index, answer.await) });

@@ -2,9 +2,8 @@
 //!
 //! Applications expect no transient errors from Redis, and most Redis clients do not retry.
 //!
-//! [`until_served`] is the only loop that repeats a request. Within one attempt, `routing` fails
-//! over to other owners and follows a new shard map. An attempt for several keys also waits up to
-//! [`ATTEMPT_WAIT_MS`] for a shard to have an owner that serves.
+//! [`until_served`] is the only loop that repeats a request. Each attempt goes to the shard's
+//! serving owner of that moment.
 
 use std::time::Duration;
 
@@ -35,7 +34,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(25);
 pub(super) enum AttemptFailure {
     /// Retried if the error [is transient](is_transient).
     Error(ServiceError),
-    /// All owners are up, but none serves yet. The request is retried for `RETRY_TIME`.
+    /// The shard has an owner that is up, but none that serves yet. The request is retried for `RETRY_TIME`.
     OwnersStarting,
     /// The request has stopped waiting for some missing writes. The next attempt skips those
     /// writes, and therefore starts at once, even if the time for retries is up.

@@ -4,43 +4,53 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::clock::Clock;
-use crate::core::id::Scope;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::WriterCaps;
 use crate::core::redis::history::ClientHistory;
+use crate::core::redis::serving::ServingOwners;
 use crate::core::wire::relay::RelayedHistory;
-use crate::service::routing::policy::{LatestOwners, SlowOwners};
+use crate::messages::shared_value::SharedValue;
 
-/// The causal history that a node's Redis clients share, and hints on which owners to send their
-/// requests to. Clones refer to the same state.
+/// The causal history that a node's Redis clients share, and the owners to which their requests go.
+/// Clones refer to the same state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SharedMetadata {
     history: Arc<Mutex<ClientHistory>>,
-    pub(crate) slow_owners: SlowOwners,
-    pub(crate) latest_owners: LatestOwners,
+    /// The serving owners of the home for which the requests are made. `None` at any other node,
+    /// whose few requests go to the nearest owners.
+    pub(crate) serving: SharedValue<Option<ServingOwners>>,
 }
 
 impl SharedMetadata {
-    /// Creates the separate history for commands on global keys. One node runs those commands for
-    /// all sites.
-    pub(crate) fn for_global_keys() -> Self {
-        let shared = Self::default();
-        shared.lock().awaits_withheld = true;
-        shared
-    }
-
     pub(in crate::service) fn lock(&self) -> MutexGuard<'_, ClientHistory> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the causal history to send with a relayed command. `decides` is set for a command
-    /// that can grant a lock, and names that command's scope. The history then includes the writes
-    /// of the earlier such commands in that scope.
-    pub(crate) fn export(&self, decides: Option<Scope>) -> RelayedHistory {
+    /// Returns the causal history to send with a relayed command.
+    pub(crate) fn export(&self) -> RelayedHistory {
+        RelayedHistory {
+            metadata: self.lock().metadata.clone(),
+            written: Clock::default(),
+        }
+    }
+
+    /// Like [`Self::export`], with the site's own writes, for an owner that acts for this home.
+    pub(crate) fn export_with_writes(&self) -> RelayedHistory {
         let history = self.lock();
         RelayedHistory {
             metadata: history.metadata.clone(),
-            decided: decides.map_or_else(Clock::default, |it| history.decided(it).clone()),
+            written: history.written.clone(),
+        }
+    }
+
+    /// Like [`Self::export_with_writes`], for the next home. This node then forgets which writes are
+    /// the site's, because the next home may give some of them up.
+    pub(crate) fn bequeath(&self) -> RelayedHistory {
+        let mut history = self.lock();
+        RelayedHistory {
+            metadata: history.metadata.clone(),
+            written: std::mem::take(&mut history.written),
         }
     }
 
@@ -65,18 +75,18 @@ impl SharedMetadata {
 
     /// Merges a peer's history, so that this node's callers depend on all writes that the peer's
     /// callers depend on.
-    pub(crate) fn import(&self, scope: Scope, theirs: &RelayedHistory) {
+    pub(crate) fn import(&self, theirs: &RelayedHistory) {
         let mut history = self.lock();
         if history.metadata != theirs.metadata {
             history.metadata.merge(&theirs.metadata);
         }
-        history.add_decided(scope, theirs.decided.iter());
+        history.written.merge(&theirs.written);
     }
 
     /// Merges the history of `other`, so that this session depends on all writes that `other`
     /// depends on.
     pub(crate) fn follow(&self, other: &Self) {
-        self.import(Scope::Site, &other.export(None));
+        self.import(&other.export());
     }
 
     /// Marks the cached replication backlog as outdated, because a link has just come up and may be
@@ -85,28 +95,32 @@ impl SharedMetadata {
         self.lock().outdate_backlog();
     }
 
-    /// Calls `read` with the history while its mutex is held. `read` must take no other lock.
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&ClientHistory) -> T) -> T {
-        read(&self.lock())
-    }
-
-    /// Updates the history with the `response` metadata of commands that were relayed with `sent`.
-    /// If the commands can grant a lock (`decides` is set), also records their writes, `written`.
-    pub(crate) fn advance(
-        &self,
-        sent: &Metadata,
-        response: &Metadata,
-        written: &Clock,
-        decides: Option<Scope>,
-    ) {
-        let mut history = self.lock();
-        history.metadata.advance(sent, response);
-        if let Some(scope) = decides {
-            history.add_decided(scope, written.iter());
+    /// Adopts the history and the serving owners of a home that delegates commands to this node.
+    pub(crate) fn act_for(&self, home: &RelayedHistory, serving: ServingOwners) {
+        self.lock().written = Clock::default();
+        self.import(home);
+        if self.serving.get().as_ref().as_ref() != Some(&serving) {
+            self.serving.set(Some(serving));
         }
     }
 
-    /// Records the writes of relayed commands as this session's own. If a shard's replication is
+    /// Makes all later writes newer than `timestamp`.
+    pub(crate) fn raise_timestamp(&self, timestamp: Timestamp) {
+        let metadata = &mut self.lock().metadata;
+        metadata.timestamp = metadata.timestamp.max(timestamp);
+    }
+
+    /// Drops each writer's writes after its timestamp in `caps`.
+    pub(crate) fn drop_writes(&self, caps: &WriterCaps) {
+        self.lock().drop_writes(caps);
+    }
+
+    /// Updates the history with the `response` metadata of commands that were relayed with `sent`.
+    pub(crate) fn advance(&self, sent: &Metadata, response: &Metadata) {
+        self.lock().metadata.advance(sent, response);
+    }
+
+    /// Records the writes of delegated commands as this session's own. If a shard's replication is
     /// far behind, the session may skip missing writes of others, but it always waits for its own
     /// writes.
     pub(crate) fn add_written(&self, written: &Clock) {

@@ -23,6 +23,8 @@ pub(in crate::service) struct Unconfirmed {
     /// The writes that must still reach other replicas. Empty unless the write concern asks for
     /// more than one copy.
     uncopied: Vec<(Key, WriteId)>,
+    /// True if a write has reached fewer replicas than the node's setting asks for.
+    lacks_copies: bool,
 }
 
 impl Unconfirmed {
@@ -74,22 +76,30 @@ impl Unconfirmed {
         Ok((execution.response, execution.refusal))
     }
 
-    /// Waits until the writes may be acknowledged. After an error, the writes may be lost.
+    /// Records the number of replicas that have confirmed a write, if the write has waited for any.
+    pub(in crate::service) fn count_copies(&mut self, copies: Option<usize>, handle: &NodeHandle) {
+        self.lacks_copies |= copies.is_some_and(|it| it < handle.limits().replicas);
+    }
+
+    /// Waits until the writes may be acknowledged. Returns false if too few replicas have confirmed
+    /// them in time. After an error, the writes may be lost.
     pub(in crate::service) async fn confirm(
         &mut self,
         handle: &NodeHandle,
         concern: WriteConcern,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<bool, ServiceError> {
         if let Some(persisted) = self.persisted.take() {
             persisted.await.map_err(|_| ServiceError::ActorStopped)?;
             self.await_copies(handle, concern).await;
         }
-        Ok(())
+        Ok(!std::mem::take(&mut self.lacks_copies))
     }
 
     async fn await_copies(&mut self, handle: &NodeHandle, concern: WriteConcern) {
         if !self.uncopied.is_empty() {
-            Box::pin(handle.await_copies(std::mem::take(&mut self.uncopied), concern)).await;
+            let writes = std::mem::take(&mut self.uncopied);
+            let copies = Box::pin(handle.await_copies(writes, concern)).await;
+            self.count_copies(Some(copies), handle);
         }
     }
 }

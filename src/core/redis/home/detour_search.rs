@@ -13,8 +13,7 @@ use crate::core::wire::relay::DetourId;
 
 /// A link must be this old before it is used for a detour (a connection through a third node). The
 /// links of a starting or returning node come up one after another. Without this delay, that node's
-/// peers would open needless detours. A node that depends on a detour is less likely to be chosen
-/// to run its site's Redis commands.
+/// peers would open needless detours.
 pub const CARRIER_AGE_MS: Millis = 2_000;
 
 /// An attempt to open a detour times out after this time plus two round trips through the third

@@ -136,23 +136,6 @@ impl Backlogs {
         backlog
     }
 
-    /// Returns this node's replication lag: the age of the latest sample whose writes this node
-    /// has. Returns `None` if this node lacks some write from each sample.
-    pub(crate) fn own_lag_ms(
-        &self,
-        peers: &Peers,
-        slots: &HeldSlots,
-        now: Millis,
-    ) -> Option<Millis> {
-        let own = OwnerState {
-            member: peers.own(),
-            states: slots.assigned().iter().collect(),
-            known_at: Some(now),
-        };
-        let sample = self.samples.iter().rfind(|(_, writes)| !own.lacks(writes));
-        sample.map(|(at, _)| now - at)
-    }
-
     /// Returns the writes that a healthy owner has by `time`.
     fn due_at(&self, time: Millis) -> Option<&Clock> {
         let sample = self.samples.iter().rfind(|(at, _)| at + LAG_MS <= time);

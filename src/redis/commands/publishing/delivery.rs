@@ -20,7 +20,7 @@ pub(super) async fn send_burst<'m>(
     all: impl Iterator<Item = Message<'m>>,
     patience: Duration,
 ) -> CommandResult<Vec<usize>> {
-    let site = context.site()?;
+    let site = &context.port.site;
     let (subscribers, _) = site.channels.size();
     let mut messages = Vec::new();
     let mut work = 0;
@@ -32,6 +32,11 @@ pub(super) async fn send_burst<'m>(
         if work >= STEP_WORK || bytes >= BURST_BYTES {
             break;
         }
+    }
+    // The writes of an open span cannot be confirmed yet. A group publishes from within its span
+    // only if its messages exceed their memory limit.
+    if context.caller.span().is_none() {
+        Box::pin(context.await_copies()).await?;
     }
     let metadata = context
         .store

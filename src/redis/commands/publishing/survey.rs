@@ -105,7 +105,7 @@ async fn ask_site(
     context: &mut Context<'_>,
     query: &SubscriptionQuery,
 ) -> CommandResult<BTreeMap<Bytes, usize>> {
-    let site = context.site()?;
+    let site = &context.port.site;
     let others = site.publisher.survey_elsewhere(query).await;
     let mut counts = site.channels.survey(query);
     for (name, count) in others.into_iter().flatten() {

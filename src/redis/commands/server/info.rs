@@ -110,7 +110,7 @@ pub(crate) async fn info(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
 fn server(context: &Context, text: &mut InfoText) {
     let uptime_s = context.port.uptime.now() / 1_000;
     let data_port = &context.store.handle().metrics().redis_port;
-    let port = match context.port.site.as_ref().and_then(|it| it.sentinel_port) {
+    let port = match context.port.site.sentinel_port {
         Some(port) if context.client.is_at_sentinel => port.into(),
         _ => data_port.with_label_values::<&str>(&[]).get(),
     };
@@ -142,12 +142,11 @@ fn mode(context: &Context) -> &'static str {
 }
 
 fn sentinel(context: &Context, text: &mut InfoText) {
-    let Some(site) = &context.port.site else {
-        return;
-    };
+    let site = &context.port.site;
     let services = site.listed_services();
     let nodes = site.endpoints();
-    let (host, port) = nodes.home;
+    let status = if nodes.home.is_some() { "ok" } else { "odown" };
+    let (host, port) = nodes.home.unwrap_or(nodes.own);
     let sentinels = nodes.other_sentinels.len() + 1;
     text.field("sentinel_masters", services.len());
     text.field("sentinel_tilt", 0);
@@ -155,7 +154,7 @@ fn sentinel(context: &Context, text: &mut InfoText) {
         text.field(
             format_args!("master{number}"),
             format_args!(
-                "name={name},status=ok,address={host}:{port},slaves=0,sentinels={sentinels}"
+                "name={name},status={status},address={host}:{port},slaves=0,sentinels={sentinels}"
             ),
         );
     }
@@ -166,7 +165,7 @@ fn clients(context: &Context, text: &mut InfoText) {
     text.field("connected_clients", port.statistics.connected.get());
     text.field("maxclients", port.limits.connections_max);
     text.field("blocked_clients", port.statistics.blocked.get());
-    let subscribers = port.site.as_ref().map_or(0, |it| it.channels.size().0);
+    let subscribers = port.site.channels.size().0;
     text.field("pubsub_clients", subscribers);
     text.field("tracking_clients", 0);
 }
@@ -177,10 +176,9 @@ fn memory(context: &Context, text: &mut InfoText) {
     if let Some(bytes) = resident_memory() {
         text.size("used_memory_rss", bytes);
     }
-    if let Some(site) = &context.port.site {
-        text.size("used_memory_lua", site.scripting.pool.memory_used() as u64);
-        text.size("used_memory_scripts", site.scripting.cache().bytes() as u64);
-    }
+    let scripting = &context.port.site.scripting;
+    text.size("used_memory_lua", scripting.pool.memory_used() as u64);
+    text.size("used_memory_scripts", scripting.cache().bytes() as u64);
     text.size("maxmemory", context.port.limits.store_max_bytes);
     text.field("maxmemory_policy", eviction_policy(context));
 }
@@ -207,8 +205,7 @@ fn stats(context: &Context, text: &mut InfoText) {
     text.field("evicted_keys", metrics.evictions.get());
     text.field("keyspace_hits", counts.hits.get());
     text.field("keyspace_misses", counts.misses.get());
-    let site = context.port.site.as_ref();
-    let (channels, patterns) = site.map_or((0, 0), |it| it.channels.topic_counts());
+    let (channels, patterns) = context.port.site.channels.topic_counts();
     text.field("pubsub_channels", channels);
     text.field("pubsub_patterns", patterns);
     let errors: u64 = errors_by_code(context).values().sum();

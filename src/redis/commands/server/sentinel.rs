@@ -6,41 +6,46 @@
 //! relays its clients' commands to the home. On the dedicated Sentinel port, the node acts only as
 //! a sentinel, and lists the other nodes' Sentinel ports as the other sentinels.
 //!
-//! No node is listed as a replica, because Predis and the Ruby client would require a replica's
+//! A node without a home names no master. No node is listed as a replica,
+//! because Predis and the Ruby client would require a replica's
 //! ROLE to be `slave`.
 
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::resp::output::{Aggregate, Output};
+use crate::redis::state::site::SiteEndpoints;
 
 pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
-    let site = context.site()?;
+    let site = &context.port.site;
     let mut nodes = site.endpoints();
     if let Some(port) = site.sentinel_port.filter(|_| context.client.is_at_sentinel) {
         nodes.own.1 = port;
-        nodes.others = nodes.other_sentinels;
+        nodes.others = std::mem::take(&mut nodes.other_sentinels);
     }
     let out = &mut context.out;
     let subcommand = call.argument(1).to_ascii_lowercase();
     match (&subcommand[..], call.request.count()) {
         (b"get-master-addr-by-name", 3) => {
             site.add_service(call.argument(2));
-            let (host, port) = &nodes.home;
+            let Some((host, port)) = &nodes.home else {
+                out.null_array();
+                return Ok(());
+            };
             out.begin(Aggregate::Array, 2);
             out.bulk(host)?;
             out.bulk(port.to_string())?;
         }
         (b"master", 3) => {
             site.add_service(call.argument(2));
-            describe_master(out, call.argument(2), &nodes.home, nodes.others.len())?;
+            describe_master(out, call.argument(2), &nodes)?;
         }
         (b"masters", 2) => {
             context.client.has_listed_masters = true;
             let services = site.listed_services();
             out.begin(Aggregate::Array, services.len());
             for service in services {
-                describe_master(out, service.as_bytes(), &nodes.home, nodes.others.len())?;
+                describe_master(out, service.as_bytes(), &nodes)?;
             }
         }
         (b"sentinels", 3) => {
@@ -84,7 +89,7 @@ pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
 /// As a sentinel, it replies with its role and its service names.
 pub(crate) fn role(context: &mut Context, _: Call) -> CommandResult {
     if context.client.is_at_sentinel {
-        let services = context.site()?.listed_services();
+        let services = context.port.site.listed_services();
         context.out.begin(Aggregate::Array, 2);
         context.out.bulk("sentinel")?;
         context.out.begin(Aggregate::Array, services.len());
@@ -97,19 +102,18 @@ pub(crate) fn role(context: &mut Context, _: Call) -> CommandResult {
     Ok(())
 }
 
-fn describe_master(
-    out: &mut Output,
-    service: &[u8],
-    home: &(String, u16),
-    other_sentinels: usize,
-) -> CommandResult {
+/// Describes the home. Without one, it describes this node as a master that is down.
+fn describe_master(out: &mut Output, service: &[u8], nodes: &SiteEndpoints) -> CommandResult {
     let details = [
         ("role-reported", "master"),
         ("num-slaves", "0"),
-        ("num-other-sentinels", &other_sentinels.to_string()),
+        ("num-other-sentinels", &nodes.others.len().to_string()),
         ("quorum", "1"),
     ];
-    describe(out, service, home, "master", &details)
+    match &nodes.home {
+        Some(home) => describe(out, service, home, "master", &details),
+        None => describe(out, service, &nodes.own, "master,s_down,o_down", &details),
+    }
 }
 
 fn describe(

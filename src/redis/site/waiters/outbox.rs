@@ -13,7 +13,6 @@ use super::WaiterNews;
 use crate::core::id::Address;
 use crate::core::wire::relay::{RelayFrame, WaiterMessage};
 use crate::redis::exec::Executor;
-use crate::redis::site::site_of;
 use crate::service::site::RelayChannel;
 
 /// A connection to a peer, with its queue of outgoing messages. The queue has no bound, but grows
@@ -40,7 +39,7 @@ impl Outbox {
 
     /// Returns the present connection to `peer`.
     pub(super) fn channel_to(&self, peer: Address) -> Option<Arc<RelayChannel>> {
-        let site = &site_of(&self.executor).handle;
+        let site = &self.executor.port.site.handle;
         site.read(|view, _| view.channels.get(&peer).cloned())
     }
 

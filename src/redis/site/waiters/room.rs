@@ -20,7 +20,6 @@ use crate::core::wire::relay::{AwaitedParts, WaiterMessage};
 use crate::core::write::element::StreamId;
 use crate::metrics::as_gauge;
 use crate::redis::exec::Executor;
-use crate::redis::site::site_of;
 use crate::service::{Caller, ServiceError, SharedMetadata};
 
 /// The most keys that are read at once.
@@ -54,7 +53,7 @@ impl<'a> WaiterTable<'a> {
         Self {
             executor,
             outbox,
-            waiting: BlockedClients::new(site_of(executor).tickets.memory.limit()),
+            waiting: BlockedClients::new(executor.port.site.tickets.memory.limit()),
             reads: FuturesUnordered::new(),
             changes: unbounded_channel(),
             memory: executor.port.bodies.reservation(),

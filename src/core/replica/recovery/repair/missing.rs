@@ -61,6 +61,17 @@ impl InFlightWrites<'_> {
         missing
     }
 
+    /// True if the next buffered write of `writer` waits for a cause, or follows a lost push.
+    pub(super) fn is_stuck(&self, writer: Writer) -> bool {
+        self.slots.assigned().iter().any(|own| {
+            self.next_buffered(own, writer).is_some_and(|head| {
+                let mut span = self.span_from(head);
+                !follows(own, head)
+                    || span.any(|it| awaited_causes(own, &it.write).next().is_some())
+            })
+        })
+    }
+
     /// True if pushes will bring all writes that `peer` has reported in `theirs` and that `own`
     /// lacks.
     fn will_catch_up(
