@@ -258,8 +258,8 @@ fn the_counts_of_keys_cover_all_shards_and_follow_a_reshard() {
 #[test]
 fn the_probes_of_clients_and_monitors_cause_no_warning() {
     let node = redis::node(&[]).start();
-    let probes = "CLUSTER NODES;SENTINEL MASTERS;SUBSCRIBE __Booksleeve_MasterChanged;ROLE;\
-                  LATENCY LATEST;LASTSAVE;CLIENT CAPA x;client no-touch on;MODULE LIST";
+    let probes =
+        "CLUSTER NODES;LATENCY LATEST;LASTSAVE;CLIENT CAPA x;client no-touch on;MODULE LIST";
     let mut client = Client::of(&node);
     assert!(
         client
@@ -268,6 +268,6 @@ fn the_probes_of_clients_and_monitors_cause_no_warning() {
             .all(|it| it.code().is_some())
     );
     assert!(!node.cli(&["status"]).stdout.contains("refused"));
-    client.expect("SUBSCRIBE news", "-UNSUPPORTED");
-    assert!(node.cli(&["status"]).stdout.contains("(SUBSCRIBE)"));
+    client.expect("SSUBSCRIBE news", "-UNSUPPORTED");
+    assert!(node.cli(&["status"]).stdout.contains("(SSUBSCRIBE)"));
 }

@@ -8,18 +8,19 @@ use crate::support::{TIMEOUT, slots, until};
 
 #[test]
 fn a_refused_watch_fails_the_next_transaction_unless_the_client_takes_it_back() {
-    let node = redis::node(&[]).start();
+    let node = redis::node(&[("key-max-chars", "100")]).start();
     let mut client = Client::of(&node);
+    let long_key = "k".repeat(2_000);
     let mut last_reply = |commands: &str| client.pipeline(commands.split(';')).pop().unwrap();
     for between in ["GET n;MULTI", "EXEC;MULTI", "MULTI;UNWATCH"] {
-        let reply = last_reply(&format!("WATCH n;{between};INCR n;EXEC"));
+        let reply = last_reply(&format!("WATCH {long_key};{between};INCR n;EXEC"));
         assert_eq!(reply.code(), Some("EXECABORT"), "{between}");
     }
     for (end, count) in ["UNWATCH", "MULTI;DISCARD", "MULTI;EXEC", "RESET"]
         .iter()
         .zip(1..)
     {
-        let reply = last_reply(&format!("WATCH n;{end};MULTI;INCR n;EXEC"));
+        let reply = last_reply(&format!("WATCH {long_key};{end};MULTI;INCR n;EXEC"));
         assert_eq!(reply.items()[0].number(), Some(count), "{end}");
     }
 }
