@@ -82,10 +82,10 @@ impl Fixture {
         })
     }
 
-    /// Starts the actor again, with a checkpoint of its generation `checkpoint_ms` and its notes.
-    async fn restarted(&self, size: u8, checkpoint_ms: u64) -> Self {
+    /// Starts the actor again, with its notes and a checkpoint of `run`. The notes are of run 1.
+    async fn restarted(&self, size: u8, run: u8) -> Self {
         let view = Self::start(Setup {
-            previous_identity: Some((member(1), generation(checkpoint_ms))),
+            previous_identity: Some((member(1), generation(run))),
             notes: self.disk.0.borrow().clone(),
             ..Setup::of(size)
         });
