@@ -14,7 +14,7 @@ const RELAY: u8 = 12;
 const LISTS: [(&str, &[usize]); 4] = [
     ("relay-frames", &[22, 22, 22, 22, 22, 9, 4, 9, 3, 3]),
     ("detour-frames", &[39, 39, 39, 42, 39, 10, 5]),
-    ("queue-frames", &[16, 16, 18, 12, 4, 2, 4]),
+    ("queue-frames", &[16, 16, 19, 12, 4, 2, 4]),
     ("group-frames", &[4, 8]),
 ];
 

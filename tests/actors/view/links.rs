@@ -13,7 +13,7 @@ use crate::support::{in_virtual_time, pass};
 fn liveness(heard: &[u8], down: &[u8]) -> Arc<LivenessReport> {
     Arc::new(LivenessReport {
         zone: None,
-        regions: None,
+        regions: Some(Arc::default()),
         heard: heard.iter().copied().map(member).collect(),
         down: down.iter().copied().map(member).collect(),
     })

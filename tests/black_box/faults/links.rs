@@ -119,15 +119,13 @@ fn a_member_of_0_7_0_keeps_the_directory_at_format_6_until_it_is_upgraded() {
     let peer = upgraded.address().to_string();
     let replica = persistent(&data).view(&peer).spawn();
     let hello = hello_with_versions(&peer, &replica.name(), 12, 13);
-    eventually(TIMEOUT, "the node answers the hello", || {
+    let link = eventually(TIMEOUT, "the node answers the hello", || {
         let mut link = TcpStream::connect(replica.name())?;
         link.write_all(&[&hello[..], &[CONFIRMATION]].concat())?;
-        let mut answer = vec![0];
-        link.read_exact(&mut answer)?;
-        // The node closes the connection when the link has been silent for too long.
-        let _ = link.read_to_end(&mut answer);
-        io::Result::Ok(())
+        link.read_exact(&mut [0]).map(|()| link)
     });
+    until(TIMEOUT, "the link is up", || replica.steady_links() == 1);
+    drop(link);
     // Longer than the 10 s for which a node waits for a member that it knows nothing of.
     always(now(), std::time::Duration::from_secs(11), || {
         assert_eq!(format_of(&data), 6);
@@ -141,7 +139,7 @@ fn after_the_upgrade_check_0_7_0_is_refused_for_good_and_the_log_names_the_step(
     secured_mode::without_security();
     let dir = temp_dir();
     let data = path_in(&dir, "data");
-    let mut replica = persistent(&data).spawn();
+    let mut replica = persistent(&data).start();
     await_stamp(&replica, &data);
     replica.kill();
     replica.restart();
