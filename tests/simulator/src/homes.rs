@@ -31,6 +31,7 @@ pub use self::connection::RedisConnection;
 use self::counts::Counts;
 pub use self::deployment::{Deployment, GLOBAL_PREFIX, Layout};
 use self::groups::Groups;
+pub(crate) use self::groups::neighbour_of;
 use self::judge::Judge;
 use self::long_groups::{Episode, LongGroups};
 use self::operator::{Backlog, HomeFault, Operator, Phase};

@@ -19,6 +19,7 @@ mod disk;
 mod expiry;
 pub mod homes;
 mod ledger;
+pub mod linearizability;
 mod losses;
 pub mod network;
 mod patches;

@@ -208,7 +208,7 @@ fn draw_target(application: usize, number: usize, rng: &mut ChaCha8Rng) -> Targe
 }
 
 /// Returns another name that no reshard separates from `name`.
-pub(super) fn neighbour_of(name: &str) -> String {
+pub(crate) fn neighbour_of(name: &str) -> String {
     let shards_of = |name: &str| {
         let slot = slot_of_str(&format!("redis/0/{name}"));
         let ranges = (2..=SHARDS_MAX)
