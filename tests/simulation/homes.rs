@@ -5,6 +5,7 @@ mod decisions;
 mod fallback;
 mod global;
 mod handover;
+mod linearizable;
 mod links;
 mod long_spans;
 mod queues;

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use causet_simulator::batch::BatchSummary;
 use causet_simulator::homes::HomesPlan;
+use causet_simulator::homes::linearizable::LinearizablePlan;
 use causet_simulator::plan::Plan;
 use causet_simulator::run::{RunReport, run};
 use causet_simulator::shrink::shrink;
@@ -70,6 +71,9 @@ struct Arguments {
     /// With --homes: run groups that last seconds instead, and let the faults hit them
     #[arg(long, requires = "homes", conflicts_with_all = ["groups", "counts", "queues"])]
     long_groups: bool,
+    /// Take regions through one failure at a time, and judge their replies for linearizability
+    #[arg(long, conflicts_with_all = ["PlanKind", "site", "homes", "strings"])]
+    linearizable: bool,
     /// Add clients of Redis strings; not with --homes
     #[arg(long)]
     strings: bool,
@@ -292,6 +296,11 @@ fn main() -> ExitCode {
         Some(seed) if arguments.homes => {
             replay_whole(seed, &arguments.homes_plan(seed), HomesPlan::run)
         }
+        Some(seed) if arguments.linearizable => replay_whole(
+            seed,
+            &LinearizablePlan::from_seed(seed),
+            LinearizablePlan::run,
+        ),
         Some(seed) => replay(&arguments, seed),
         None => run_all(&arguments),
     }
@@ -315,6 +324,8 @@ fn run_one(arguments: &Arguments, seed: u64) -> BatchSummary {
         result.add_report(seed, arguments.site_plan(seed).run());
     } else if arguments.homes {
         result.add_report(seed, arguments.homes_plan(seed).run());
+    } else if arguments.linearizable {
+        result.add_report(seed, LinearizablePlan::from_seed(seed).run());
     } else {
         let plan = arguments.plan(seed);
         result.add(&plan, run(&plan));
@@ -439,6 +450,8 @@ fn run_all(arguments: &Arguments) -> ExitCode {
     }
     let gaps = if arguments.site {
         batch.site_coverage_gaps()
+    } else if arguments.linearizable {
+        batch.linearizable_coverage_gaps()
     } else if arguments.groups {
         batch.group_coverage_gaps()
     } else if arguments.counts {
@@ -467,7 +480,11 @@ fn report_failures(result: &BatchSummary, arguments: &Arguments) {
         ""
     };
     let strings = if arguments.strings { " --strings" } else { "" };
-    let flags = arguments.kind.flags();
+    let flags = if arguments.linearizable {
+        " --linearizable".to_owned()
+    } else {
+        arguments.kind.flags()
+    };
     for (seed, violations) in &result.failures {
         println!("seed {seed}: {}", violations[0].name);
         println!("  {}", violations[0].text.replace('\n', "\n  "));

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::homes::linearizable::EventKind;
 use super::plan::{FaultKind, Plan};
 use super::run::RunReport;
 use super::violation::Violation;
@@ -288,6 +289,12 @@ impl BatchSummary {
             "audit: moves required",
             "audit: updates required",
         ])
+    }
+
+    /// Returns the kinds of event through which no region was judged for linearizability.
+    pub fn linearizable_coverage_gaps(&self) -> Vec<String> {
+        let events = EventKind::ALL.map(|it| format!("{it:?}: judged"));
+        self.gaps_among(&events.each_ref().map(String::as_str))
     }
 
     fn gaps_among(&self, events: &[&str]) -> Vec<String> {

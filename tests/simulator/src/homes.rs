@@ -7,6 +7,7 @@
 //! Other runs have the clients of `groups` instead, which look for halves of transactions, those of
 //! `counts`, which add to the same keys at all sites, or the producers and workers of `queues`.
 //! In `long_groups`, groups last seconds, and the faults hit them while they run.
+//! The runs of [`linearizable`] have their own clients, faults and judge.
 //!
 //! Scripted tests use the [`Deployment`] without these clients.
 
@@ -15,6 +16,7 @@ mod counts;
 mod deployment;
 mod groups;
 mod judge;
+pub mod linearizable;
 mod long_groups;
 mod node_tasks;
 mod operator;
