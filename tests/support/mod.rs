@@ -20,6 +20,7 @@ pub(crate) mod faulty_disk;
 pub(crate) mod files;
 pub(crate) mod full_replica;
 pub(crate) mod gateway;
+pub(crate) mod histories;
 pub(crate) mod http;
 pub(crate) mod javascript;
 pub(crate) mod library_load;

@@ -14,6 +14,7 @@ mod room;
 mod script_limits;
 mod scripts;
 mod sentinel;
+mod stalls;
 
 use crate::support::redis::{Client, TwoSites, await_home, await_home_among, site_node};
 use crate::support::{Cluster, Replica, timeouts};

@@ -125,6 +125,12 @@ impl Wan {
         self.relay.cut(vec![[ip(one), ip(other)]]);
     }
 
+    /// Like [`Wan::break_path`], only from the first region of each pair to the second.
+    pub(crate) fn break_directions(&self, directions: impl Iterator<Item = [usize; 2]>) {
+        let addresses = directions.map(|it| it.map(ip));
+        self.relay.cut_directions(addresses.collect());
+    }
+
     pub(crate) fn heal(&self) {
         self.partition_group(&[]);
     }

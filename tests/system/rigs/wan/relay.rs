@@ -45,10 +45,7 @@ impl Relay {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let runtime = builder.enable_all().build().expect("a runtime");
             LocalSet::new().block_on(&runtime, async {
-                let is_cut = move |[from, to]: [Ipv4Addr; 2]| {
-                    let cuts = current_cuts.borrow();
-                    cuts.contains(&[from, to]) || cuts.contains(&[to, from])
-                };
+                let is_cut = move |ends: [Ipv4Addr; 2]| current_cuts.borrow().contains(&ends);
                 spawn_tasks(devices, &paths, &is_cut);
                 let _ = stopped.await;
             });
@@ -61,7 +58,13 @@ impl Relay {
 
     /// Cuts the paths between these pairs of addresses in both directions, and restores all others.
     pub(super) fn cut(&self, pairs: Vec<[Ipv4Addr; 2]>) {
-        self.cuts.send_replace(pairs);
+        let directions = pairs.into_iter().flat_map(|[a, b]| [[a, b], [b, a]]);
+        self.cut_directions(directions.collect());
+    }
+
+    /// Like [`Relay::cut`], only from the first address of each pair to the second.
+    pub(super) fn cut_directions(&self, directions: Vec<[Ipv4Addr; 2]>) {
+        self.cuts.send_replace(directions);
     }
 }
 
