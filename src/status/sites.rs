@@ -15,7 +15,7 @@ use super::links::LinkState;
 use super::prefixes::is_unknown_site;
 use super::protection::{Remedy, RosterStatus};
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, shards};
-use crate::core::id::Address;
+use crate::core::id::{Address, Zone};
 use crate::prose::{pluralize, short_list};
 
 /// Two nodes count as distant if their round trip is at least this long. The value is twice the
@@ -23,7 +23,7 @@ use crate::prose::{pluralize, short_list};
 const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(20);
 
 /// The site of the nodes that have a Redis port and were given no site.
-const DEFAULT_SITE: &str = "default";
+const DEFAULT_SITE: &str = Zone::DEFAULT_REGION;
 
 /// The limit for [`DEFAULT_SITE`] is lower, because nobody has declared that its nodes are close.
 const DEFAULT_SITE_ROUND_TRIP: Duration = Duration::from_millis(10);

@@ -106,9 +106,7 @@ impl Recorder {
         let home = || await_home_among(cluster, &nodes, "site");
         until(TIMEOUT, "the roster is full", || {
             let metrics = cluster[home()].metrics();
-            // A build without rosters has no such gauge.
-            metrics.families_with(&["causet_redis_roster"]).is_empty()
-                || metrics.sum(&["causet_redis_roster"]) >= 3.0
+            metrics.sum(&["causet_redis_roster"]) >= 3.0
         });
         home()
     }

@@ -19,9 +19,12 @@ const EXPECTED_ZONE: &str = "a zone name of 1 to 63 letters, digits, `-`, `_` or
 pub struct Zone(Arc<str>);
 
 impl Zone {
-    /// Returns the region of the nodes that have a Redis port, but were given no region.
+    /// The name of the region of the nodes that have a Redis port, but were given no region.
+    pub const DEFAULT_REGION: &str = "default";
+
+    /// Returns the region named [`Self::DEFAULT_REGION`].
     pub fn default_region() -> Self {
-        Self("default".into())
+        Self(Self::DEFAULT_REGION.into())
     }
 }
 

@@ -13,11 +13,6 @@ use crate::core::id::{Address, Zone};
 /// The region of a node's Redis port; `None` if the node has no such port.
 pub type PortRegion = Option<Zone>;
 
-/// Returns the region of the Redis ports that were given none.
-pub(crate) fn default_region() -> Zone {
-    "default".parse().expect("the name is valid")
-}
-
 /// What a node tells its peers about regions.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RegionReport {

@@ -6,7 +6,6 @@ use super::map::{Location, ShardMap};
 use crate::core::Millis;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId, Zone};
-use crate::core::membership::regions::default_region;
 
 /// A snapshot of the shard map and of the live nodes, for routing requests. The snapshot never
 /// changes, so it becomes stale when the cluster changes.
@@ -139,7 +138,7 @@ impl Topology {
     /// Returns the nodes in the view, each with its site and zone. A reshard assigns these nodes to
     /// shards. The default region counts as no site, because it says nothing of where a node is.
     pub fn located_view(&self) -> impl Iterator<Item = (Member, Location<'_>)> {
-        let unnamed = default_region();
+        let unnamed = Zone::default_region();
         self.view.iter().map(move |node| {
             let location = Location {
                 site: self.sites.get(node).filter(|it| **it != unnamed),
@@ -282,7 +281,7 @@ mod tests {
     #[test]
     fn a_reshard_ignores_the_default_region() {
         let mut topology = topology(&[1, 2, 3], &[]);
-        let regions = [default_region(), "east".parse().unwrap()];
+        let regions = [Zone::default_region(), "east".parse().unwrap()];
         topology.sites = addresses(&[1, 2]).into_iter().zip(regions).collect();
         let located = topology.located_view().map(|(_, it)| it.site.is_some());
         assert!(located.eq([false, true, false]));

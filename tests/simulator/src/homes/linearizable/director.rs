@@ -367,9 +367,7 @@ impl<'a> Director<'a> {
             .collect();
         let count = |role| roster.iter().filter(|it| it.0.contains(role)).count();
         let needs_witness = nodes.len().is_multiple_of(2) && self.run.workloads.len() > 1;
-        // A build without rosters has no such gauge.
-        roster.is_empty()
-            || count(r#"role="member""#) == nodes.len()
+        count(r#"role="member""#) == nodes.len()
                 && count(r#"role="witness""#) == usize::from(needs_witness)
     }
 
