@@ -24,6 +24,8 @@ use actix::{
     Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, StreamHandler, WrapFuture,
 };
 use futures::Stream;
+use rand::rngs::ChaCha8Rng;
+use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, oneshot};
 
 use self::connection::{Connection, ConnectionEvent};
@@ -46,8 +48,6 @@ use crate::messages::shared_value::SharedValue;
 use crate::messages::site::{BeginServing, LeaveSite, Promote, SitePort, SiteView, TakeOver};
 use crate::metrics::Metrics;
 use crate::time::LeaseClock;
-use rand::rngs::ChaCha8Rng;
-use rand::{Rng, SeedableRng};
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
 
@@ -115,6 +115,10 @@ impl Site {
         let now = self.parts.clock.now();
         self.homes.begin_step(self.parts.topology.get(), now);
         event(self, now);
+        self.end_step(context, now);
+    }
+
+    fn end_step(&mut self, context: &mut Context<Self>, now: Millis) {
         self.detours.review(&mut self.homes, now);
         self.homes.hand_over_if_due(self.terms.is_idle(), now);
         let messages = self.homes.end_step(now);
