@@ -93,15 +93,15 @@ class Subject:
         return Servers([f"127.0.0.1:{replica.environment['CAUSET_REDIS_PORT']}"], self.pids)
 
     def undisturbed(self, measure_round: Callable[[Servers], float]) -> float:
-        """Repeats a round in which the home has changed or was bypassed, since it measured another path."""
-        detours = partial(self.gauges, "causet_redis_home_changes_total", "causet_redis_fallbacks_total")
+        """Repeats a round in which the home has changed, since it measured another path."""
+        changes = partial(self.gauges, "causet_redis_home_changes_total")
         for _ in range(ATTEMPTS):
             servers = self.entry()
-            before = detours()
+            before = changes()
             figure = measure_round(servers)
-            if detours() == before:
+            if changes() == before:
                 return figure
-        raise Violation(f"the home has changed or was bypassed in {ATTEMPTS} rounds at {self.name}: {detours()}")
+        raise Violation(f"the home has changed in {ATTEMPTS} rounds at {self.name}: {changes()}")
 
     def cpu_us(self, load: Load, scale: float) -> float:
         def measure_round(servers: Servers) -> float:

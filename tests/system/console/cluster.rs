@@ -60,7 +60,7 @@ fn the_cluster_view_shows_the_redis_homes() {
     let [east, west] = [0, 1].map(|index| cluster[index].name());
     browser.open(&cluster[0].url());
     browser.await_texts("#homes dt", &["Site east", "Site west", "Global keys"]);
-    browser.await_texts("#homes dd", &[&east, &west, &west]);
+    browser.await_texts("#homes dd", &[&east, &west, &east]);
     browser.await_text(&node(&west), "site west");
     browser.await_text(".findings", "different global prefixes");
     browser.expect_no_errors(&[]);

@@ -5,6 +5,7 @@ mod copies;
 mod deletes;
 mod distance;
 mod haproxy;
+mod logouts;
 mod one_redis;
 mod redis_heal;
 mod redis_messages;

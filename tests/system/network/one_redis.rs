@@ -112,6 +112,22 @@ fn a_region_of_three_is_one_redis_through_the_failure_of_a_link() {
 }
 
 #[test]
+fn a_region_of_three_is_one_redis_through_a_slow_link() {
+    let Some(mut machines) = Machines::start(EAST) else {
+        return;
+    };
+    assert_linearizable(&mut machines.cluster, 3, |cluster, recorder| {
+        // These round trips are below a voter's allowed lag, above it, and above the lease.
+        for one_way in [150, 400, 900].map(Duration::from_millis) {
+            let home = recorder.prepare(cluster, &format!("link with a delay of {one_way:?}"));
+            machines.wan.delay_path(home, (home + 1) % 3, one_way);
+            outlast_a_lease();
+            machines.wan.heal();
+        }
+    });
+}
+
+#[test]
 fn a_region_of_three_is_one_redis_through_the_isolation_of_a_node() {
     let Some(mut machines) = Machines::start(EAST) else {
         return;

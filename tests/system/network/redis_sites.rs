@@ -154,11 +154,11 @@ fn commands_and_site_locks_work_through_a_cut_and_a_long_repair() {
     serve_until("the sites have separated", &|it| it.view().len() == 2);
     for (site, nodes) in SITES.into_iter().enumerate() {
         let mut pool = Pool::of(&cluster, nodes);
-        redis::await_home_among(&cluster, &nodes, "global");
+        redis::await_home_among(&cluster, &nodes, "site");
         pool.connection()
             .fill(&format!("page{site}:"), PAGES, 20_000);
         pool.connection().run_all(counters("INCR"));
-        // In a cut, each side grants a global lock once.
+        // In a cut, west stands in for east, so each side grants a global lock once.
         pool.connection().expect("SET global:job me NX", "OK");
         pool.connection().expect("SET global:job me NX", "nil");
     }
@@ -221,7 +221,7 @@ fn global_decisions_during_a_repair_send_no_command_to_a_far_owner() {
 }
 
 #[test]
-fn one_broken_link_in_a_site_stops_no_plain_command() {
+fn one_broken_link_in_a_site_stops_no_command() {
     let paths = [(0, 1), (0, 2), (1, 2)].map(|(a, b)| (a, b, Path::round_trip_ms(0)));
     let Some(wan) = Wan::new(&paths) else {
         return;

@@ -79,14 +79,8 @@ fn a_site_of_three_is_one_redis_without_the_link_between_its_home_and_a_node() {
     let home = await_home(&cluster);
     let [far, middle] = [1, 2].map(|it| (home + it) % 3);
     wan.break_path(home, far);
-    let series = format!(
-        r#"causet_redis_home{{home="{}",scope="site"}}"#,
-        cluster[middle].name()
-    );
-    until(TIMEOUT, "the node with both links is the home", || {
-        cluster
-            .iter()
-            .all(|it| it.metrics().value(&series) == Some(1.0))
+    until(TIMEOUT, "the detour opens", || {
+        cluster[far].metrics().sum(&["causet_redis_detour"]) > 0.0
     });
     for ends in [[home, far], [far, home]] {
         let [mut writer, mut reader] = ends.map(|it| Client::of(&cluster[it]));
@@ -101,16 +95,17 @@ fn a_site_of_three_is_one_redis_without_the_link_between_its_home_and_a_node() {
             subscriber.expect_next(&format!("[message news{} {round}]", ends[0]));
         }
     }
+    assert_eq!(await_home_among(&cluster, &[home, middle], "site"), home);
     let status = cluster[middle].cli(&["status"]).stdout;
     assert!(status.contains("only by way of a third node"), "{status}");
 }
 
-/// Lets `returning` write while it is cut off. Asserts that no command at `spared` fails from the
-/// heal until it sees that write.
+/// Lets `returning` take a write over HTTP while it is cut off. Asserts that no command at `spared`
+/// fails from the heal until it sees that write.
 fn assert_heal_spares(wan: &Wan, cluster: &Cluster, spared: usize, returning: usize) {
     wan.partition(returning);
     cluster.await_views(TIMEOUT, &[returning], &[returning]);
-    Client::of(&cluster[returning]).expect("SETNX alone a", "1");
+    cluster[returning].create("redis%2F0%2Falone", r#""a""#);
     let mut client = Client::of(&cluster[spared]);
 
     wan.heal();
@@ -120,7 +115,7 @@ fn assert_heal_spares(wan: &Wan, cluster: &Cluster, spared: usize, returning: us
     });
 }
 
-/// The link withholds them for longer than a decision can wait.
+/// The link withholds them for longer than a command can wait.
 #[test]
 fn no_command_waits_for_the_writes_of_a_returning_node() {
     if let Some((wan, cluster)) = start(&["east"; 3], &[("settle-ms", "5000")]) {

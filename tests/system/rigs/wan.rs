@@ -19,6 +19,7 @@ mod relay;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::process::Command;
+use std::time::Duration;
 use std::{panic, thread};
 
 use self::namespace::Namespace;
@@ -85,6 +86,13 @@ impl Wan {
         redis::node_at(ip(region), &[]).launcher(self.regions[region].launcher())
     }
 
+    /// Like [`Wan::redis_node`], with this HTTP port. The Redis port follows it.
+    pub(crate) fn redis_node_at(&self, region: usize, port: u16) -> ReplicaBuilder {
+        ReplicaBuilder::fixed((ip(region), port).into())
+            .settings(&[("redis-port", &(port + 1).to_string())])
+            .launcher(self.regions[region].launcher())
+    }
+
     /// Returns a `causet` command that runs in `region`.
     pub(crate) fn causet(&self, region: usize, arguments: &[&str]) -> Command {
         self.launch(region, causet(arguments))
@@ -129,6 +137,11 @@ impl Wan {
     pub(crate) fn break_directions(&self, directions: impl Iterator<Item = [usize; 2]>) {
         let addresses = directions.map(|it| it.map(ip));
         self.relay.cut_directions(addresses.collect());
+    }
+
+    /// Adds `delay` to each direction of the path between two regions, until [`Wan::heal`].
+    pub(crate) fn delay_path(&self, one: usize, other: usize, delay: Duration) {
+        self.relay.delay([ip(one), ip(other)], delay);
     }
 
     pub(crate) fn heal(&self) {

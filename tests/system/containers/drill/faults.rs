@@ -12,7 +12,7 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    /// Returns the epoch that is odd from a kill in the region until both its nodes have loaded.
+    /// Returns the epoch that is odd from a kill in the region until both its nodes have a home.
     /// The same holds from the isolation of a node until the balancer has left it.
     pub(super) fn kills(&self, region: Region) -> &Epoch {
         &self.kills[region as usize]

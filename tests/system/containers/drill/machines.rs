@@ -288,6 +288,10 @@ impl Machines for Containers {
                 self.metrics(node).contains("process_resident_memory_bytes")
             });
             if region.nodes().iter().all(|it| self.should_run[*it]) {
+                until(4 * TIMEOUT, "both nodes have a home", || {
+                    let has_home = |it: usize| http::status(&self.endpoints[it], "/ready?linked");
+                    region.nodes().map(has_home) == [Some(200); 2]
+                });
                 self.await_balancer(region, [true; 2]);
                 kills.set_faulty(false);
             }

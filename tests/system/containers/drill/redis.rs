@@ -25,6 +25,8 @@ use crate::support::{Endpoint, TIMEOUT, eventually, ports};
 
 pub(super) const PORT: u16 = 6379;
 
+const NO_HOME: &str = "-TRYAGAIN no home";
+
 /// A pool replaces a connection after this many uses, so that a restarted node gets clients again.
 const USES_MAX: u32 = 100;
 
@@ -168,9 +170,10 @@ impl Resp {
     }
 }
 
-/// A relaying node may outlive its home for a moment. With shards, a lone node lacks half the keys.
+/// A node may lose its home, or have none yet. With shards, a lone node lacks half the keys.
 fn follows_from_kill(reply: &Reply) -> bool {
     reply.code() == Some("INDOUBT")
+        || reply.to_string().starts_with(NO_HOME)
         || super::shard_count().is_some() && reply.to_string().contains("no owner of the shard")
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tappers::Tun;
 use tokio::io::Interest;
@@ -24,10 +24,18 @@ type InFlight = (Instant, Vec<u8>);
 /// The state and the packets in flight of each path that leaves a device, by destination.
 type Routes = BTreeMap<Ipv4Addr, (Direction, mpsc::UnboundedSender<InFlight>)>;
 
+/// The present faults. Each names its direction by the source and the destination.
+#[derive(Debug, Default)]
+struct Faults {
+    cuts: Vec<[Ipv4Addr; 2]>,
+    /// The delays beyond those of the paths.
+    delays: BTreeMap<[Ipv4Addr; 2], Duration>,
+}
+
 /// A running relay. Dropping it ends the thread and removes the devices.
 #[derive(Debug)]
 pub(super) struct Relay {
-    cuts: watch::Sender<Vec<[Ipv4Addr; 2]>>,
+    faults: watch::Sender<Faults>,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
@@ -37,7 +45,7 @@ impl Relay {
         devices: BTreeMap<Ipv4Addr, Tun>,
         paths: BTreeMap<(Ipv4Addr, Ipv4Addr), Path>,
     ) -> Self {
-        let (cuts, current_cuts) = watch::channel(Vec::new());
+        let (faults, current_faults) = watch::channel(Faults::default());
         let (stop, stopped) = oneshot::channel();
         let thread = thread::spawn(move || {
             // A relay that waits for a core would add delay. On Linux this affects only the thread.
@@ -45,13 +53,12 @@ impl Relay {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let runtime = builder.enable_all().build().expect("a runtime");
             LocalSet::new().block_on(&runtime, async {
-                let is_cut = move |ends: [Ipv4Addr; 2]| current_cuts.borrow().contains(&ends);
-                spawn_tasks(devices, &paths, &is_cut);
+                spawn_tasks(devices, &paths, &current_faults);
                 let _ = stopped.await;
             });
         });
         Self {
-            cuts,
+            faults,
             running: Some((stop, thread)),
         }
     }
@@ -64,7 +71,18 @@ impl Relay {
 
     /// Like [`Relay::cut`], only from the first address of each pair to the second.
     pub(super) fn cut_directions(&self, directions: Vec<[Ipv4Addr; 2]>) {
-        self.cuts.send_replace(directions);
+        self.faults.send_replace(Faults {
+            cuts: directions,
+            ..Faults::default()
+        });
+    }
+
+    /// Adds `delay` to each direction between two addresses, and restores all other paths.
+    pub(super) fn delay(&self, [a, b]: [Ipv4Addr; 2], delay: Duration) {
+        self.faults.send_replace(Faults {
+            delays: [([a, b], delay), ([b, a], delay)].into(),
+            ..Faults::default()
+        });
     }
 }
 
@@ -81,7 +99,7 @@ impl Drop for Relay {
 fn spawn_tasks(
     devices: BTreeMap<Ipv4Addr, Tun>,
     paths: &BTreeMap<(Ipv4Addr, Ipv4Addr), Path>,
-    is_cut: &(impl Fn([Ipv4Addr; 2]) -> bool + Clone + 'static),
+    faults: &watch::Receiver<Faults>,
 ) {
     #[expect(
         deprecated,
@@ -96,9 +114,9 @@ fn spawn_tasks(
             let (sender, packets) = mpsc::unbounded_channel();
             let direction = Direction::new(path, rand::random(), now());
             routes.insert(destination, (direction, sender));
-            let is_cut = is_cut.clone();
-            let is_cut = move || is_cut([source, destination]);
-            spawn_local(deliver(packets, Rc::clone(&devices[&destination]), is_cut));
+            let target = Rc::clone(&devices[&destination]);
+            let ends = [source, destination];
+            spawn_local(deliver(packets, target, ends, faults.clone()));
         }
         spawn_local(collect(Rc::clone(device), routes));
     }
@@ -123,14 +141,17 @@ async fn collect(device: Device, mut routes: Routes) {
 async fn deliver(
     mut packets: mpsc::UnboundedReceiver<InFlight>,
     device: Device,
-    is_cut: impl Fn() -> bool,
+    ends: [Ipv4Addr; 2],
+    faults: watch::Receiver<Faults>,
 ) {
     while let Some((arrival, packet)) = packets.recv().await {
+        let delay = faults.borrow().delays.get(&ends).copied();
+        let arrival = arrival + delay.unwrap_or_default();
         // The timer rounds up to a millisecond, which would delay the packets that are due.
         if arrival > now() {
             tokio::time::sleep_until(arrival.into()).await;
         }
-        if !is_cut() {
+        if !faults.borrow().cuts.contains(&ends) {
             device.get_ref().send(&packet).expect("a writable device");
         }
     }
