@@ -13,7 +13,7 @@ use crate::layers::source::{SOURCES, Source};
 /// Each top-level module, and the other top-level modules that it may import.
 const LAYERS: &[(&str, &str)] = &[
     ("core", ""),
-    ("config", "core"),
+    ("config", "core prose"),
     ("time", "core"),
     ("encoding", ""),
     ("prose", ""),
@@ -23,7 +23,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("security", "config core encoding time"),
     ("transport", "core security"),
     ("disk", "core"),
-    ("messages", "budget core transport"),
+    ("messages", "budget core time transport"),
     ("metrics", "core messages"),
     (
         "actors",
