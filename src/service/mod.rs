@@ -229,6 +229,8 @@ mod tests {
             change_map: stub(actors, |actors, message: ChangeMap| {
                 let _ = message.reply.send(actors.map_outcomes.pop_front().unwrap());
             }),
+            await_writes: stub(actors, |_, _| {}),
+            read_latest_writes: stub(actors, |_, _| {}),
             dismiss_losses: stub(actors, |_, _| {}),
             read_catch_up: stub(actors, |_, _| {}),
             read_waiver: stub(actors, |_, _| {}),

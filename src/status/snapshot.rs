@@ -3,8 +3,8 @@
 use super::digest::{Digest, Lag};
 use super::gauges::Gauges;
 use super::links::{Link, LinkState};
-use super::poll::ClusterResponses;
 use super::report::{CopyProgress, CredentialFailure, MemberStatus, NodeReport, Readiness};
+use super::responses::ClusterResponses;
 use crate::core::id::Address;
 use crate::prose::pluralize;
 

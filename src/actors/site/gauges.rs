@@ -2,12 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::core::wire::election::Roster;
-
 use crate::core::Millis;
 use crate::core::id::{Address, Scope, Zone};
 use crate::core::redis::home::Homes;
-use crate::core::wire::relay::Condition;
+use crate::core::wire::election::Roster;
 use crate::metrics::Metrics;
 
 /// Logs and exports changes of the homes (the nodes that run Redis commands). It remembers the
@@ -72,11 +70,10 @@ impl HomeGauges {
                     .set(1);
             }
         }
-        let is_healthy = homes.report().condition == Condition::Healthy && homes.is_on_roster();
         self.metrics
             .redis_healthy
             .with_label_values::<&str>(&[])
-            .set(is_healthy.into());
+            .set(homes.is_fit(now).into());
     }
 
     fn show_readiness(&mut self, homes: &Homes, now: Millis) {

@@ -15,8 +15,9 @@ use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 use crate::status::gauges::Gauges;
 use crate::status::links::allowance;
-use crate::status::poll::{ClusterResponses, MEMBER_TIMEOUT, ReportSource, poll};
+use crate::status::poll::{MEMBER_TIMEOUT, ReportSource, poll};
 use crate::status::report::{ClusterStatus, CredentialFailure, NodeReport};
+use crate::status::responses::ClusterResponses;
 use crate::tools::admin::{AdminClient, AdminError, Endpoint};
 
 /// The timeout of the request that makes the user's selected node gather all members' reports. It

@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 
 use crate::core::Millis;
 use crate::core::id::Address;
-use crate::core::wire::PROTOCOL;
 
 /// A member that has not answered this long after the node's start no longer delays the check,
 /// unless that member is old.
@@ -42,9 +41,9 @@ impl UpgradeCheck {
         self.old = if has_passed { BTreeSet::new() } else { old };
     }
 
-    /// Records that the link to `peer` has the protocol `version`.
-    pub(super) fn record_link(&mut self, peer: Address, version: u8) {
-        if version >= PROTOCOL {
+    /// Records whether the link to `peer` has this release's protocol.
+    pub(super) fn record_link(&mut self, peer: Address, is_current: bool) {
+        if is_current {
             self.old.remove(&peer);
         } else if !self.has_passed {
             self.old.insert(peer);
@@ -83,7 +82,6 @@ impl UpgradeCheck {
 mod tests {
     use super::*;
     use crate::core::testing::member;
-    use crate::core::wire::PREVIOUS_PROTOCOL;
 
     fn passes(check: &mut UpgradeCheck, have_all_answered: bool, now: Millis) -> bool {
         check.evaluate(|it| it != member(9).address(), have_all_answered, now);
@@ -103,21 +101,21 @@ mod tests {
         let [two, three] = [2, 3].map(|it| member(it).address());
         let mut check = UpgradeCheck::new(0);
         check.resume(false, [two, three].into());
-        check.record_link(two, PROTOCOL);
+        check.record_link(two, true);
         assert!(!passes(&mut check, true, 60_000));
-        check.record_link(two, PREVIOUS_PROTOCOL);
-        check.record_link(three, PROTOCOL);
+        check.record_link(two, false);
+        check.record_link(three, true);
         assert!(!passes(&mut check, true, 60_000));
-        check.record_link(two, PROTOCOL);
+        check.record_link(two, true);
         assert!(passes(&mut check, true, 60_000));
     }
 
     #[test]
     fn an_old_node_that_is_no_member_does_not_count_and_nothing_undoes_the_result() {
         let mut check = UpgradeCheck::new(0);
-        check.record_link(member(9).address(), PREVIOUS_PROTOCOL);
+        check.record_link(member(9).address(), false);
         assert!(passes(&mut check, true, 0));
-        check.record_link(member(2).address(), PREVIOUS_PROTOCOL);
+        check.record_link(member(2).address(), false);
         assert!(passes(&mut check, false, 0) && check.old().is_empty());
     }
 }

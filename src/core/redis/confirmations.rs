@@ -126,6 +126,8 @@ pub struct Confirmations {
     peers: BTreeMap<Voter, Peer>,
     /// The members that have been serving owners in this term, and still run.
     served: BTreeSet<Voter>,
+    /// Those of `served` that have announced a planned stop.
+    stopping: BTreeSet<Voter>,
     /// The times at which serving owners have failed, each with its shard if it had one.
     failures: Vec<(Millis, Option<ShardId>)>,
     facts: RosterFacts,
@@ -143,6 +145,7 @@ impl Confirmations {
             writers: BTreeMap::new(),
             peers: BTreeMap::new(),
             served: BTreeSet::from([own]),
+            stopping: BTreeSet::new(),
             failures: Vec::new(),
             facts: facts.clone(),
         };
@@ -372,10 +375,14 @@ impl Confirmations {
         let serving = facts.members.iter();
         self.served
             .extend(serving.filter(|it| facts.serving.contains(&it.address)));
+        // The announcement is remembered, because the node's next run may replace it at once.
+        let served = self.served.iter();
+        self.stopping
+            .extend(served.filter(|it| facts.stopping.contains(&it.address)));
         self.failures.retain(|it| now < it.0 + FAILURE_MEMORY_MS);
         let has_ended = |it: &Voter| !facts.prompt.contains_key(it) && !facts.members.contains(it);
         for owner in self.served.extract_if(.., has_ended) {
-            if !facts.stopping.contains(&owner.address) {
+            if !self.stopping.remove(&owner) {
                 let range = facts.map.range_of(Member::new(owner.address));
                 let shard = range
                     .filter(|_| !facts.is_resharding)
@@ -437,4 +444,11 @@ impl Confirmations {
 /// True if `writer` is one of the identities under which the process `node` writes.
 fn is_run_of(writer: Writer, node: Voter) -> bool {
     writer.member.address() == node.address && writer.generation >= node.run
+}
+
+#[cfg(test)]
+mod tests {
+    mod advice;
+    mod fixture;
+    mod replies;
 }

@@ -19,8 +19,6 @@
 mod campaign;
 mod contacts;
 mod leadership;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeSet;
 
@@ -51,6 +49,8 @@ pub struct Timing {
     pub lease_ms: Millis,
     /// A home resigns after it has run for this long without a lease.
     pub resign_ms: Millis,
+    /// A node waits this long for the answers to a poll. Safety does not depend on this time.
+    pub poll_ms: Millis,
 }
 
 impl Timing {
@@ -63,6 +63,7 @@ impl Timing {
             promise_ms: unit_ms * 3 / 2,
             lease_ms: unit_ms * 27 / 20,
             resign_ms: unit_ms,
+            poll_ms: unit_ms.min(2_000),
         }
     }
 }
@@ -203,7 +204,7 @@ impl Election {
     pub fn promote(&mut self, now: Millis) {
         if self.leadership().is_none() {
             self.role = Role::Candidate(Campaign::trial());
-            self.promotion = Some(Promotion::Asking(now + self.contacts.timing.resign_ms));
+            self.promotion = Some(Promotion::Asking(now + self.contacts.timing.poll_ms));
         }
     }
 }
@@ -244,6 +245,12 @@ impl Election {
     pub fn prompt_nodes(&self, now: Millis) -> BTreeSet<Voter> {
         let prompt = |it: &Leadership| it.prompt_nodes(&self.record, &self.contacts, now);
         self.leadership().map_or_default(prompt)
+    }
+
+    /// True if this node is the home, or has lately granted a renewal.
+    pub fn hears_home(&self, now: Millis) -> bool {
+        let silence_ms = self.contacts.silence_ms(now);
+        silence_ms.is_some_and(|it| it < self.contacts.timing.promise_ms)
     }
 
     /// Returns the state of the latest order to promote this node; `None` if there was none, or if
@@ -329,6 +336,11 @@ impl Election {
             && !self.record.lists(candidate)
             && version == self.record.version()
             && support < Support::LastResort;
+        // The home's next run asks, so a unanimous vote need not wait for the former run's lease.
+        let last_home = self.contacts.last_home().map(|it| it.0);
+        if last_home.is_some_and(|it| it.address == candidate.address && it != candidate) {
+            self.stands_at = self.stands_at.min(now);
+        }
         if !may_vote || version < self.record.version() || is_better || site.hears_old_home {
             support = Support::None;
         }
@@ -339,7 +351,7 @@ impl Election {
                 self.term = term;
                 self.voted_for = Some(candidate);
                 self.role = Role::Follower;
-                self.stands_at = self.stands_at.max(now + self.contacts.timing.resign_ms);
+                self.stands_at = self.stands_at.max(now + self.contacts.timing.poll_ms);
             }
         }
         let poll = (kind != PollKind::Trial).then_some(term);
@@ -375,10 +387,10 @@ impl Election {
         };
         let has_yielded = self
             .yielded_at
-            .is_some_and(|it| now < it + timing.promise_ms);
+            .is_some_and(|it| now < it + 2 * timing.poll_ms);
         if !is_ahead && !has_yielded && !matches!(self.promotion, Some(Promotion::Asking(_))) {
             self.role = Role::Follower;
-            self.stands_at = self.stands_at.max(now + timing.lag_ms / 2);
+            self.stands_at = self.stands_at.max(now + timing.poll_ms / 4);
             self.yielded_at = Some(now);
         }
     }
@@ -397,9 +409,9 @@ impl Election {
             ..
         }) = self.role
         {
-            if now >= began_at + timing.resign_ms {
+            if now >= began_at + timing.poll_ms {
                 self.role = Role::Follower;
-                self.stands_at = now + random % timing.lag_ms;
+                self.stands_at = now + random % (timing.poll_ms / 2);
             }
         } else if now >= self.stands_at {
             self.poll_trial(site, now);
@@ -417,7 +429,7 @@ impl Election {
     fn poll_trial(&mut self, site: &Surroundings, now: Millis) {
         match &mut self.role {
             Role::Candidate(it) => {
-                it.forget_votes_before(now.saturating_sub(self.contacts.timing.lag_ms))
+                it.forget_votes_before(now.saturating_sub(self.contacts.timing.poll_ms / 2));
             }
             Role::Follower | Role::Home(_) => self.role = Role::Candidate(Campaign::trial()),
         }
@@ -502,8 +514,7 @@ impl Election {
     }
 
     fn pursue_promotion(&mut self, until: Millis, site: &Surroundings, now: Millis) {
-        let silence_ms = self.contacts.silence_ms(now);
-        if silence_ms.is_some_and(|it| it < self.contacts.timing.promise_ms) {
+        if self.hears_home(now) {
             return self.refuse_promotion(self.contacts.own.address);
         }
         self.poll_trial(site, now);
@@ -578,4 +589,16 @@ impl Election {
             }
         }
     }
+}
+
+#[cfg(test)]
+mod tests {
+    mod failures;
+    mod handovers;
+    mod last_resorts;
+    mod leases;
+    mod network;
+    mod pairs;
+    mod rosters;
+    mod votes;
 }

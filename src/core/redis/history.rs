@@ -135,8 +135,6 @@ impl ClientHistory {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use crate::core::testing::writer;
 
@@ -148,7 +146,6 @@ mod tests {
             metadata.raise_base(base);
             let attempt = SessionAttempt {
                 deps: &metadata.deps,
-                decides: Some(Scope::Site),
                 given_up: &WriterCaps::new(),
                 is_last,
                 continues_group,
@@ -167,33 +164,31 @@ mod tests {
     }
 
     #[test]
-    fn no_cap_hides_an_own_write_whichever_owner_has_taken_the_latest() {
-        let [near, far] = [1, 2].map(writer);
-        let mut history = ClientHistory::default();
-        let backlog = WriterCaps::from([(far, Timestamp::from_ms(1))]);
-        history.set_backlog(
-            Backlog {
-                caps: backlog.clone(),
-                ..Backlog::default()
-            },
-            0,
-        );
-        let mut caps_after = |writer, ms| {
-            let timestamp = Timestamp::from_ms(ms);
-            history.written.raise(writer, timestamp);
-            Arc::make_mut(&mut history.metadata.deps)
-                .clock
-                .raise(writer, timestamp);
-            history.caps()
+    fn no_cap_hides_a_write_of_the_site() {
+        let [own, foreign] = [1, 2].map(writer);
+        let [early, late] = [1, 6].map(Timestamp::from_ms);
+        let caps = WriterCaps::from([(own, early), (foreign, early)]);
+        let deps = Dependencies {
+            base: Timestamp::ZERO,
+            clock: [(own, late), (foreign, late)].into_iter().collect(),
         };
-        assert_eq!(caps_after(near, 5), backlog);
-        let near_upto = |ms| WriterCaps::from([(near, Timestamp::from_ms(ms))]);
-        assert_eq!(caps_after(far, 6), near_upto(5));
-        assert_eq!(caps_after(near, 7), near_upto(7));
-        let both = [near, far].map(|it| it.member.address());
-        assert_eq!(history.best_writer(near.range, &both), Some(far));
-        history.set_backlog(Backlog::default(), 0);
-        assert_eq!(history.best_writer(near.range, &both), Some(near));
-        assert_eq!(history.best_writer(near.range, &both[1..]), Some(far));
+        let none = WriterCaps::new();
+        for (behind, given_up) in [(&caps, &none), (&none, &caps)] {
+            let mut history = ClientHistory::default();
+            history.written.raise(own, late);
+            let backlog = Backlog {
+                caps: behind.clone(),
+                ..Backlog::default()
+            };
+            history.set_backlog(backlog, 0);
+            let attempt = SessionAttempt {
+                deps: &deps,
+                given_up,
+                is_last: false,
+                continues_group: false,
+            };
+            let awaited = history.extend_waiver(&mut Waiver::default(), &attempt, 0);
+            assert_eq!(awaited, WriterCaps::from([(own, late), (foreign, early)]));
+        }
     }
 }

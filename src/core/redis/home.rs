@@ -52,7 +52,7 @@ pub enum NextHop {
     Wait,
     /// The command concerns a job queue of an unreachable site, so no node may run it.
     OutOfReach,
-    /// This node of the site runs the previous release, and may act as a home.
+    /// This node runs the previous release, and may act as a home for the command's keys.
     OldPeer(Address),
 }
 
@@ -255,7 +255,11 @@ impl Homes {
     pub fn home(&self, scope: Scope) -> Option<Address> {
         match scope {
             Scope::Site => self.home_of(self.site()),
-            Scope::Global => self.home_of(self.global_site()?),
+            // This site stands in while the other is out of reach.
+            Scope::Global => match self.global_site()? {
+                site if self.peers.has_link_to(site) => self.home_of(site),
+                _ => self.home_of(self.site()),
+            },
         }
     }
 
@@ -301,6 +305,13 @@ impl Homes {
         self.record().is_some_and(|it| it.lists(self.own()))
     }
 
+    /// True if this node is healthy, and a recent renewal lists it on the roster.
+    pub fn is_fit(&self, now: Millis) -> bool {
+        self.report.condition == Condition::Healthy
+            && self.is_on_roster()
+            && self.election().is_some_and(|it| it.hears_home(now))
+    }
+
     /// Returns this process as a voter.
     pub fn own(&self) -> Voter {
         Voter {
@@ -332,4 +343,11 @@ impl Homes {
     fn election(&self) -> Option<&Election> {
         self.elections.get(self.site())
     }
+}
+
+#[cfg(test)]
+mod tests {
+    mod assigned_keys;
+    mod choice;
+    mod node;
 }

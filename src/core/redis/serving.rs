@@ -6,8 +6,6 @@
 //! key locks keep a key's requests apart, and the next owner waits for the site's writes as it
 //! does for any dependency.
 
-use serde::{Deserialize, Serialize};
-
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId};
 use crate::core::sharding::map::ShardMap;
@@ -31,8 +29,8 @@ pub enum OwnerRank {
 }
 
 /// The nodes that may serve a home's requests, the best first.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct ServingOwners(Vec<Address>);
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ServingOwners(pub Vec<Address>);
 
 impl ServingOwners {
     /// Returns the serving owner of `shard`, if it has one.
@@ -63,4 +61,9 @@ impl ServingOwners {
         }
         self.0.sort_by_key(|it| rank(*it));
     }
+}
+
+#[cfg(test)]
+mod tests {
+    mod order;
 }

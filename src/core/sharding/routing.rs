@@ -374,7 +374,7 @@ mod tests {
             addresses(&[6])
         );
         assert_eq!(
-            far(measured([0, 5, 80], &[]), Distance::ANY),
+            far(measured([0, 5, 80], &[]), Distance::of(80)),
             addresses(&[])
         );
         assert_eq!(
@@ -384,15 +384,11 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_a_site_prefers_the_near_owners_in_it_and_has_no_other_stand_ins() {
+    fn a_node_with_a_site_prefers_the_near_owners_in_it() {
         let mut topology = measured([0, 5, 0], &[]);
         let in_site = |(node, site): (u16, &str)| (member(node).address(), site.parse().unwrap());
         topology.sites = [(1, "west"), (2, "east"), (4, "west")].map(in_site).into();
         assert_eq!(order_at(1, &topology), addresses(&[4, 2, 6]));
-        let may_stand_in = |it| topology.may_stand_in(member(it).address(), Some(Distance::ANY));
-        assert_eq!([2, 4, 6].map(may_stand_in), [false, true, false]);
-        let [east, west] = [2, 4].map(|it| member(it).address());
-        assert!(topology.is_as_near(west, east) && !topology.is_as_near(east, west));
         assert_eq!(topology.outsiders(), [2, 3, 5, 6, 7].map(member).into());
     }
 

@@ -158,5 +158,5 @@ async fn survey(
 
 /// Returns how long one step waits for a peer that may have failed.
 fn patience(site: &SiteState) -> Duration {
-    Duration::from_millis(site.handle.read(|view, _| view.homes.timing().resign_ms))
+    Duration::from_millis(site.handle.read(|view, _| view.homes.timing().poll_ms))
 }

@@ -14,7 +14,7 @@ use super::waiters::{self, WaiterNews};
 use super::{TICK, accession, gauges};
 use crate::core::id::{Scope, Zone};
 use crate::redis::exec::Executor;
-use crate::service::site::{RelayChannel, SiteEvent};
+use crate::service::site::{RelayChannel, SiteEvent, SiteView};
 
 /// A node closes its clients' connections once it has had no home for this long.
 const HOMELESS_MS: u64 = 5_000;
@@ -118,12 +118,10 @@ async fn tick(executor: &Executor, threads: &RelayThreads, arrivals: &Rc<Arrival
 /// another node.
 fn close_clients_without_home(executor: &Executor) {
     let port = &executor.port;
-    if port
-        .site
-        .handle
-        .read(|view, now| view.homes.homeless_ms(now))
-        < HOMELESS_MS
-    {
+    let is_homeless = |view: &SiteView, now| {
+        view.homes.homeless_ms(now) >= HOMELESS_MS && !view.homes.pauses.is_waking(now)
+    };
+    if !port.site.handle.read(is_homeless) {
         return;
     }
     let now_us = port.uptime.now_us();

@@ -18,6 +18,7 @@ use super::delays;
 use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::redis::home::NextHop;
+use crate::core::roles::KeyHome;
 use crate::core::wire::election::Term;
 use crate::core::wire::relay::{
     CLOSED, DELAYED, RelayRequest as RequestHead, RelayResponse, RelaySender, decode_head,
@@ -74,6 +75,12 @@ enum Place {
 fn locate(site: &SiteState, view: &SiteView, route: Route, now: Millis) -> CommandResult<Place> {
     let homes = &view.homes;
     let assigned = site.site_of(route.home, homes)?;
+    if route.home == KeyHome::Global
+        && route.is_decision
+        && let Some(peer) = homes.peers.old_outsider()
+    {
+        return Err(CommandError::OldPeer(peer));
+    }
     let queue = site.queue_site(route.home).filter(|_| route.is_decision);
     let admitted = match queue.and_then(|it| homes.hop_without_queue(it, now)) {
         Some(hop) => Err(hop),
@@ -85,7 +92,9 @@ fn locate(site: &SiteState, view: &SiteView, route: Route, now: Millis) -> Comma
         (Ok(permit), Some(NextHop::To(home))) => Place::OtherSite(home, permit),
         (Err(NextHop::To(home)), _) => Place::Home(home),
         (Err(NextHop::OutOfReach), _) => return Err(CommandError::QueueOutOfReach),
-        (Err(NextHop::OldPeer(peer)), _) => return Err(CommandError::OldPeer(peer)),
+        (Err(NextHop::OldPeer(peer)), _) | (Ok(_), Some(NextHop::OldPeer(peer))) => {
+            return Err(CommandError::OldPeer(peer));
+        }
         (Ok(_) | Err(NextHop::Here | NextHop::Wait), _) => Place::Nowhere,
     })
 }
@@ -279,7 +288,7 @@ impl<'r> OutgoingRelay<'r> {
             Recipient::Owner(term, _) => {
                 let serving = Option::clone(&port.metadata.serving.get()).unwrap_or_default();
                 (
-                    RelaySender::Home(term, serving),
+                    RelaySender::Home(term, serving.0),
                     port.metadata.export_with_writes(),
                 )
             }

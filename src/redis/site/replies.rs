@@ -58,10 +58,11 @@ pub(crate) async fn settle(context: &mut Context<'_>) -> Result<(), InDoubt> {
 /// replaces the replies that are in doubt. The replies must be [settled](settle).
 ///
 /// # Errors
-/// If the disk has failed, or a reply in doubt was already sent in part. The connection must close.
+/// If the disk has failed, or a reply in doubt cannot be replaced, as that of a blocking or a
+/// delegated command. The connection must close.
 pub(crate) async fn release(context: &mut Context<'_>) -> Result<(), ServiceError> {
-    if !context.store.confirm(&mut context.caller).await? {
-        context.held.doubt_writes();
+    if !context.store.confirm(&mut context.caller).await? && !context.held.doubt_writes() {
+        return Err(ServiceError::ForwardUnanswered);
     }
     let doubted = context.held.take_doubted();
     let Some(start) = doubted.first().map(|it| it.range.start) else {

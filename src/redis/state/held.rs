@@ -97,10 +97,12 @@ impl HeldReplies {
         }
     }
 
-    pub(crate) fn doubt_writes(&mut self) {
+    /// Puts the replies of all writes in doubt. Returns false if there is none.
+    pub(crate) fn doubt_writes(&mut self) -> bool {
         for reply in &mut self.replies {
             reply.is_in_doubt |= reply.writes;
         }
+        self.replies.iter().any(|it| it.writes)
     }
 
     pub(crate) fn has_doubts(&self) -> bool {

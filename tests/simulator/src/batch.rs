@@ -118,7 +118,7 @@ const SITE_EVENTS: [&str; 8] = [
 ];
 
 /// Events that must occur in a batch of homes. A task is counted only if no fault could excuse it.
-const HOME_EVENTS: [&str; 23] = [
+const HOME_EVENTS: [&str; 22] = [
     "start: site claims",
     "start: global claims",
     "rolling restart: site locks granted",
@@ -140,7 +140,6 @@ const HOME_EVENTS: [&str; 23] = [
     "cut: measured waits",
     "hung disk: site numbers",
     "recovered: global locks granted",
-    "redis_fallbacks",
     "redis_relays outcome=\"refused\"",
 ];
 

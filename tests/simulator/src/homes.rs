@@ -22,7 +22,6 @@ mod node_tasks;
 mod operator;
 mod pool;
 mod queues;
-mod work;
 mod workloads;
 
 use futures::future::{try_join, try_join_all};
@@ -33,18 +32,17 @@ pub use self::connection::RedisConnection;
 use self::counts::Counts;
 pub use self::deployment::{Deployment, GLOBAL_PREFIX, Layout};
 use self::groups::Groups;
-pub(crate) use self::groups::neighbour_of;
 use self::judge::Judge;
 use self::long_groups::{Episode, LongGroups};
 use self::operator::{Backlog, HomeFault, Operator, Phase};
 use self::pool::Pool;
 use self::queues::Queues;
-pub use self::work::{GroupRun, WorkLog, WorkStep};
 use self::workloads::{Application, Records};
 use crate::clock::in_virtual_time;
 use crate::plan::Durability;
 use crate::run::RunReport;
 use crate::violation::Violation;
+pub use crate::work::{GroupRun, WorkLog, WorkStep};
 
 const APPLICATIONS: usize = 6;
 

@@ -19,6 +19,7 @@ use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::membership::liveness::{Contact, LinkStatus, LivenessReport};
 use crate::core::sharding::routing::Topology;
+use crate::core::wire::PROTOCOL;
 
 impl Membership {
     /// Records the status of this node's link to `address`; `None` means that the link has stopped.
@@ -33,7 +34,7 @@ impl Membership {
             return Vec::new();
         }
         if let Some(version) = status.and_then(|it| it.version) {
-            self.upgrade.record_link(address, version);
+            self.upgrade.record_link(address, version >= PROTOCOL);
         }
         let peer = self.peers.entry(address).or_default();
         let before = peer.contact();

@@ -166,7 +166,8 @@ impl SitePeers {
         self.linked().any(|it| it.1.member.site == *site)
     }
 
-    pub(super) fn hears_other_site(&self) -> bool {
+    /// True if a node of another site is connected.
+    pub fn hears_other_site(&self) -> bool {
         self.linked().any(|it| it.1.member.site != self.site)
     }
 }
@@ -219,6 +220,13 @@ impl SitePeers {
         members
             .filter_map(|it| Some((*it, self.site_of(*it)?)))
             .filter(|(_, site)| **site != self.site)
+    }
+
+    /// Returns a linked member of another site whose release has no election. Such a site chooses
+    /// its own home for the global keys.
+    pub fn old_outsider(&self) -> Option<Address> {
+        self.outsiders()
+            .find_map(|(_, site)| self.old_node_of(site))
     }
 
     /// Returns a linked member of `site` whose release has no election.

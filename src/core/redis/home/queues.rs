@@ -57,8 +57,12 @@ impl Homes {
     /// the home of this node's own site. A *decision* is a command that no two sites may run
     /// unaware of each other, such as a pop.
     pub fn hop_for_assigned(&self, site: &Zone, is_decision: bool, now: Millis) -> NextHop {
-        if site != self.site() && self.peers.nodes_of(site, now).next().is_some() {
-            self.peers.home_of(site).map_or(NextHop::Wait, NextHop::To)
+        if let Some(peer) = self.peers.old_node_of(site).filter(|_| is_decision) {
+            NextHop::OldPeer(peer)
+        } else if site != self.site() && self.peers.nodes_of(site, now).next().is_some() {
+            // A site's last node serves until it exits, but not for long enough to answer from afar.
+            let stays = |home: &Address| !self.peers.stopping().contains(home);
+            (self.peers.home_of(site).filter(stays)).map_or(NextHop::Wait, NextHop::To)
         } else if is_decision && self.awaits_sites_since.is_some() {
             NextHop::Wait
         } else {

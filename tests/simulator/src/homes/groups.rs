@@ -7,9 +7,6 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use causet::core::id::ShardId;
-use causet::core::id::writer::ShardRange;
-use causet::core::sharding::placement::slot_of_str;
 use causet::core::wire::link::PUSH_MAX_BYTES;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -19,10 +16,9 @@ use super::judge::{Judge, Keyspace};
 use super::operator::Pace;
 use super::pool::{Interruption, Pool};
 use super::sleep_ms;
+use crate::neighbours::neighbour_of;
 use crate::samples::parse_samples;
 use crate::violation::Violation;
-
-const SHARDS_MAX: u32 = 3;
 
 /// A repair that is under way gets its next page, or a part of it, within this time.
 pub(super) const PAGE_MS: u64 = 500;
@@ -205,18 +201,4 @@ fn draw_target(application: usize, number: usize, rng: &mut ChaCha8Rng) -> Targe
         2 => Target::Renamed(neighbour_of(&key), key),
         _ => Target::Hash(neighbour_of(&hash), hash),
     }
-}
-
-/// Returns another name that no reshard separates from `name`.
-pub(crate) fn neighbour_of(name: &str) -> String {
-    let shards_of = |name: &str| {
-        let slot = slot_of_str(&format!("redis/0/{name}"));
-        let ranges = (2..=SHARDS_MAX)
-            .flat_map(|count| (0..count).filter_map(move |it| ShardRange::new(ShardId(it), count)));
-        ranges.filter(|it| it.contains(slot)).collect::<Vec<_>>()
-    };
-    let mut names = (0..1_000).map(|it| format!("{name}:{it}"));
-    names
-        .find(|it| shards_of(it) == shards_of(name))
-        .expect("a sixth of all names share these shards")
 }

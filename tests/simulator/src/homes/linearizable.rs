@@ -100,6 +100,11 @@ impl<'a> Run<'a> {
     fn start(plan: &'a LinearizablePlan, rng: &mut ChaCha8Rng) -> Self {
         let mut deployment = Deployment::new(&plan.layout, plan.seed);
         queues::assign(&mut deployment, false);
+        // The port's default, or the least time from which an election's times follow.
+        let link_break_ms = if rng.random_bool(0.7) { 1_000 } else { 500 };
+        for settings in &mut deployment.settings {
+            settings.replication.link_break_ms = link_break_ms;
+        }
         deployment.nodes().for_each(|node| deployment.start(node));
         let workloads = (0..plan.layout.sites.len()).map(|it| Workload::new(it, rng.random()));
         Self {

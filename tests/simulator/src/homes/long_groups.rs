@@ -33,9 +33,8 @@ use super::{Deployment, Layout, sleep_ms};
 use crate::violation::Violation;
 
 /// The counters that no long span may raise.
-const DISTURBANCES: [&str; 6] = [
+const DISTURBANCES: [&str; 5] = [
     "causet_link_breaks_total",
-    "causet_redis_fallbacks_total",
     "causet_redis_home_changes_total",
     "causet_redis_skipped_writes_total",
     "causet_redis_stepwise_groups_total{cause=\"owner\"}",

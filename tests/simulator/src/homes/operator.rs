@@ -23,9 +23,11 @@ const NOTICE_MS: u64 = 2_000;
 /// A site that a fault has hit is one Redis again after this time, and none of its commands waits.
 const MENDING_MS: u64 = 5_000;
 
+/// Replies stop waiting for a failed node other than the home within this time.
+const EXPULSION_MS: u64 = 1_000;
 /// A link may still break this long after the end of a short fault.
 const LATE_BREAK_MS: u64 = 500;
-/// A node avoids a home, or skips the writes of a backlog, for this long after the cause has ended.
+/// A disk counts as slow, or a node skips the writes of a backlog, for this long after the cause.
 const AFTERMATH_MS: u64 = 3_000;
 /// The other site has noticed an outage after this time, and may take over.
 const TAKEOVER_MS: u64 = 2_500;
@@ -393,11 +395,11 @@ impl<'a> Operator<'a> {
         self.pace.burst().await;
     }
 
-    /// Requires that a balancer leaves the `lone` node, and no node that has a peer.
+    /// Requires that a balancer leaves the `lone` node, and no other. Each of two nodes goes on alone.
     fn check_probes(&self, lone: usize) -> Result<(), Violation> {
         let nodes = self.deployment.nodes();
         let is_wrong =
-            |it: &usize| self.deployment.is_cut_off(*it) != (*it == lone || nodes.len() == 2);
+            |it: &usize| self.deployment.is_cut_off(*it) != (*it == lone && nodes.len() > 2);
         match nodes.clone().find(is_wrong) {
             Some(node) => Err(self.judge.violation("wrong probe", &format!("n{node}"))),
             None => Ok(()),
@@ -460,6 +462,8 @@ impl<'a> Operator<'a> {
                 .any(|victim| is_beside(it, victim) && (is_sharded || self.is_home(*victim)))
             {
                 self.judge.now_ms() + MENDING_MS
+            } else if hit.iter().any(|victim| is_beside(it, victim)) {
+                self.judge.now_ms() + EXPULSION_MS
             } else {
                 self.judge.now_ms()
             }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::homes::WorkStep;
+use crate::work::WorkStep;
 
 /// The errors that promise that a command has had no effect.
 const REFUSALS: [&str; 5] = ["TRYAGAIN", "OOM", "EXECABORT", "BUSY", "NOREPLICAS"];

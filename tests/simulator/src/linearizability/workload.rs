@@ -9,7 +9,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::Command::{Delete, Get, Increment, Pop, Push, Range, Set, SetIfAbsent};
 use super::{Call, Form, History, Operation, Outcome, WrongReply};
-use crate::homes::{WorkStep, neighbour_of};
+use crate::neighbours::neighbour_of;
+use crate::work::WorkStep;
 
 /// A group is replaced after so many calls.
 const CALLS_MAX: usize = 60;

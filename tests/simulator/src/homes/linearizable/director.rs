@@ -368,7 +368,7 @@ impl<'a> Director<'a> {
         let count = |role| roster.iter().filter(|it| it.0.contains(role)).count();
         let needs_witness = nodes.len().is_multiple_of(2) && self.run.workloads.len() > 1;
         count(r#"role="member""#) == nodes.len()
-                && count(r#"role="witness""#) == usize::from(needs_witness)
+            && count(r#"role="witness""#) == usize::from(needs_witness)
     }
 
     async fn until(&self, goal: &str, is_reached: impl AsyncFn() -> bool) -> Result<(), Violation> {

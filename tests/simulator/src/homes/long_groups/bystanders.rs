@@ -10,9 +10,9 @@ use rand::{RngExt, SeedableRng};
 
 use super::LongGroups;
 use super::group::SPAN_MAX_MS;
-use crate::homes::groups::neighbour_of;
 use crate::homes::judge::{Keyspace, Period};
 use crate::homes::pool::{Interruption, Pool};
+use crate::neighbours::neighbour_of;
 use crate::violation::Violation;
 
 /// So many keys of each kind are likely to cover all shards.

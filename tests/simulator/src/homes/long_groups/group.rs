@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 
 use crate::homes::WorkStep;
-use crate::homes::groups::neighbour_of;
+use crate::neighbours::neighbour_of;
 
 /// A group divides its time into so many equal steps.
 pub(super) const STEPS: u64 = 20;

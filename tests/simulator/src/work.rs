@@ -10,7 +10,6 @@ use std::time::Duration;
 use causet::redis::CommandTimer;
 use tokio::time::Instant;
 
-use super::sleep_ms;
 use crate::clock::elapsed_ms;
 
 /// A command that takes time. It prints as that command.
@@ -94,11 +93,11 @@ impl WorkLog {
             if let Some(run) = self.runs_of(group).pop().filter(|it| it.step >= step) {
                 return run;
             }
-            sleep_ms(2).await;
+            tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
 
-    pub(super) fn timer_of(&self, node: usize) -> Box<dyn CommandTimer> {
+    pub(crate) fn timer_of(&self, node: usize) -> Box<dyn CommandTimer> {
         let log = self.clone();
         Box::new(NodeTimer { log, node })
     }
