@@ -9,7 +9,7 @@ use crate::rigs::volume::Volume;
 use crate::support::directories::{assert_found, persistent, segments};
 use crate::support::files::{path_in, temp_dir};
 use crate::support::redis::{self, Client, await_home};
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, until};
+use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, timeouts, until};
 
 fn value_of(bytes: usize) -> String {
     json!("x".repeat(bytes)).to_string()
@@ -189,6 +189,8 @@ fn a_home_whose_disk_is_full_gives_way() {
     let [Some(first), Some(second)] = [(); 2].map(|()| Volume::mount("tmpfs", "size=96m")) else {
         return;
     };
+    // Replies wait for the node with the full disk, until it has left the roster.
+    timeouts::detect_silence();
     let volumes = [first, second];
     let node = |it: &Volume| redis::site_node("east", &[("data-dir", &it.path("data"))]);
     let cluster = redis::site_of(volumes.iter().map(node));

@@ -202,7 +202,10 @@ fn a_large_hash_is_copied_restored_and_deleted_without_breaking_a_link() {
     } else {
         timeouts::detect_silence();
     }
-    let Some(cluster) = ContainerCluster::launch(1, &[], &OPTIONS.map(String::from), "hash") else {
+    // The added node is in the default region, so each node runs its own clients' commands.
+    let region = [("CAUSET_REDIS_SITE", "east")];
+    let options = OPTIONS.map(String::from);
+    let Some(cluster) = ContainerCluster::launch(1, &region, &options, "hash") else {
         return;
     };
     let mut scenario = Scenario {

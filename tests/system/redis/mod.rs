@@ -74,7 +74,8 @@ fn check(driver: impl Fn() -> Command) {
         .metrics()
         .sum(&["causet_redis_refused_timestamp_seconds"]);
     assert!(refused < 1.0, "ordinary use makes the status warn");
-    assert_eq!(app.run(0, &["count hits", "lock job"]), ["4", "refused"]);
+    assert_eq!(app.run(0, &["count hits"]), ["4"]);
+    assert_eq!(app.run(0, &["lock job"; 2]), ["granted", "held"]);
 }
 
 fn with_file(mut command: Command, file: &str) -> Command {

@@ -45,10 +45,8 @@ def step(address, verb, argument):
             counters.add(argument, 0, 900)
             return counters.incr(argument)
         case "lock":
-            try:
-                return redis.from_url(f"redis://{address}/0").lock(argument).acquire(blocking=False)
-            except redis.ResponseError:
-                return "refused"
+            lock = redis.from_url(f"redis://{address}/0").lock(argument)
+            return "granted" if lock.acquire(blocking=False) else "held"
     return "ok"
 
 

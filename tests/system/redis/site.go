@@ -53,9 +53,10 @@ func step(address, verb, argument string) any {
 		must(client.Do("SELECT", 2))
 		return fmt.Sprint(must(client.Do("INCR", argument)))
 	case "lock":
-		if _, err := client.Do("SET", argument, "me", "NX", "EX", 30); err != nil {
-			return "refused"
+		if must(client.Do("SET", argument, "me", "NX", "EX", 900)) == nil {
+			return "held"
 		}
+		return "granted"
 	default:
 		return page(address, verb, argument)
 	}

@@ -23,7 +23,7 @@ const STEPS = {
   get: async (client, key) => (await client.get(key)) ?? "none",
   delete: (client, key) => client.unlink(key).then(() => "ok"),
   count: (client, key) => client.incr(key),
-  lock: (client, key) => client.set(key, "me", { NX: true, EX: 30 }).catch(() => "refused"),
+  lock: (client, key) => client.set(key, "me", { NX: true, EX: 900 }).then((reply) => (reply ? "granted" : "held")),
 };
 
 async function main() {

@@ -45,11 +45,7 @@ function step(string $address, string $verb, string $argument): string
         case 'count':
             return $redis->multi()->incr($argument)->expire($argument, 900)->exec()[0];
         default:
-            try {
-                return var_export($redis->set($argument, 'me', ['nx', 'ex' => 30]), true);
-            } catch (RedisException) {
-                return 'refused';
-            }
+            return $redis->set($argument, 'me', ['nx', 'ex' => 900]) ? 'granted' : 'held';
     }
 }
 

@@ -27,7 +27,7 @@ def step(address, verb, argument)
   when "get" then cache.read_multi(argument, "other").fetch(argument, "none")
   when "delete" then cache.delete(argument) && "ok"
   when "count" then cache.increment(argument, 1, expires_in: 900)
-  when "lock" then cache.write(argument, "me", unless_exist: true) || "refused"
+  when "lock" then cache.write(argument, "me", unless_exist: true) ? "granted" : "held"
   end
 end
 
