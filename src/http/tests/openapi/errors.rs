@@ -65,7 +65,7 @@ fn service_errors() -> impl IntoIterator<Item = ServiceError> {
         NoSnapshot,
         TooManyWatchers, NoOwnerAvailable, ForwardUnanswered, ActorStopped, NoSuchShard,
         NotInView, ViewFull, SelfForgotten, InAnotherShard, TooFewNodes, ReshardSuperseded,
-        TakeoverRefused(TakeoverRefusal::NoSite), PromotionRefused(PromotionRefusal::NoSite),
+        TakeoverRefused(TakeoverRefusal::NoSite), PromotionRefused(PromotionRefusal::NoPort),
     ]
 }
 

@@ -1,0 +1,121 @@
+//! Node 1 of the site east, in a cluster with nodes 2 and 3, which take no part in its election.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::core::Millis;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::{Address, Zone};
+use crate::core::redis::home::{Homes, NextHop, TICK_MS};
+use crate::core::replica::ReplicaHealth;
+use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::routing::Topology;
+use crate::core::testing::{member, writer};
+use crate::core::wire::election::Term;
+use crate::core::wire::relay::{Condition, QueueReport, SiteMember, SiteReport};
+
+pub(super) fn address(node: u16) -> Address {
+    member(node).address()
+}
+
+pub(super) fn zone(name: &str) -> Zone {
+    name.parse().unwrap()
+}
+
+fn settings(site: &str) -> SiteMember {
+    SiteMember {
+        site: zone(site),
+        endpoint: ("host".to_owned(), 6379),
+        sentinel_port: None,
+    }
+}
+
+/// Returns the report of a healthy node of `site`, which is its home if it has a term.
+pub(super) fn report(site: &str, home_term: Option<Term>) -> SiteReport {
+    SiteReport {
+        member: settings(site),
+        run: writer(2).generation,
+        condition: Condition::Healthy,
+        home_term,
+        steady: BTreeSet::new(),
+        has_long_span: false,
+        queues: QueueReport::default(),
+    }
+}
+
+pub(super) struct Node {
+    pub(super) homes: Homes,
+    pub(super) health: ReplicaHealth,
+    pub(super) topology: Topology,
+    pub(super) now: Millis,
+}
+
+impl Node {
+    /// Returns a node before its first tick, which knows the sites of the given members.
+    pub(super) fn knowing(sites: &[(u16, &str)]) -> Self {
+        Self {
+            homes: Homes::new(address(1), settings("east"), 1_000),
+            health: ReplicaHealth {
+                generation: writer(1).generation,
+                clock: Timestamp::from_ms(1_000_000),
+                is_serving: true,
+                ..ReplicaHealth::default()
+            },
+            topology: Topology {
+                own_address: address(1),
+                map: ShardMap::unsharded(),
+                view: [1, 2, 3].map(address).into(),
+                unreachable: Vec::new(),
+                round_trips_ms: BTreeMap::new(),
+                versions: BTreeMap::new(),
+                zones: BTreeMap::new(),
+                sites: sites.iter().map(|it| (address(it.0), zone(it.1))).collect(),
+                without_port: BTreeSet::new(),
+                down_since: BTreeMap::new(),
+            },
+            now: 0,
+        }
+    }
+
+    /// Returns the only node of its site, which has just become the home. Its peers are in west.
+    pub(super) fn home() -> Self {
+        let mut node = Self::knowing(&[(2, "west"), (3, "west")]);
+        node.pass(TICK_MS);
+        let (term, _) = node.homes.accession().unwrap();
+        node.step(|homes, _| homes.begin_serving(term));
+        assert_eq!(node.hop(), NextHop::Here);
+        node
+    }
+
+    pub(super) fn step(&mut self, event: impl FnOnce(&mut Homes, Millis)) {
+        (self.homes).begin_step(Arc::new(self.topology.clone()), self.now);
+        event(&mut self.homes, self.now);
+        self.homes.end_step(self.now);
+    }
+
+    pub(super) fn pass(&mut self, ms: Millis) {
+        for _ in 0..ms.div_ceil(TICK_MS) {
+            self.now += TICK_MS;
+            let health = self.health.clone();
+            self.step(|homes, now| {
+                homes.observe(health, now);
+                homes.tick(now, 0);
+            });
+        }
+    }
+
+    pub(super) fn link(&mut self, peer: u16, report: SiteReport) {
+        self.step(|homes, now| {
+            homes.peers.connect(address(peer), false, now);
+            homes.receive_report(address(peer), report);
+        });
+    }
+
+    pub(super) fn unlink(&mut self, peer: u16) {
+        self.step(|homes, now| homes.peers.disconnect(address(peer), now));
+    }
+
+    pub(super) fn hop(&self) -> NextHop {
+        self.homes.next_hop(self.now)
+    }
+}
