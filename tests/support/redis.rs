@@ -69,14 +69,15 @@ pub(crate) fn site_of(nodes: impl IntoIterator<Item = ReplicaBuilder>) -> Cluste
     cluster
 }
 
-/// Waits until all nodes are healthy and agree on their site's home. Returns its index.
+/// Waits until all nodes are on the roster and agree on their site's home. Returns its index.
 #[track_caller]
 pub(crate) fn await_home(cluster: &Cluster) -> usize {
     let all: Vec<_> = (0..cluster.iter().len()).collect();
     await_home_among(cluster, &all, "site")
 }
 
-/// Like [`await_home`], for a home among these `nodes`. `scope` is `site` or `global`.
+/// Like [`await_home`], for a home among these `nodes`. `scope` is `site`, or `global` for the home
+/// of the site that serves the global keys.
 #[track_caller]
 pub(crate) fn await_home_among(cluster: &Cluster, nodes: &[usize], scope: &str) -> usize {
     let home_of = |node: &usize| {
@@ -95,6 +96,24 @@ pub(crate) fn await_home_among(cluster: &Cluster, nodes: &[usize], scope: &str) 
         let common = homes[0].filter(|_| homes.iter().all(|it| *it == homes[0]));
         common.ok_or(homes)
     })
+}
+
+/// Waits until a load balancer would use `node`. A site that lacks a node may take 10 s for that.
+#[track_caller]
+pub(crate) fn await_service(node: &Replica) {
+    eventually(4 * TIMEOUT, "the node has a home", || {
+        let response = node.fetch("/ready?linked");
+        (response.status == 200).ok_or(response)
+    });
+}
+
+/// Waits until the roster of `home` has this many voters. Only then is the next failure a single one.
+#[track_caller]
+pub(crate) fn await_voters(home: &Replica, count: u32) {
+    eventually(TIMEOUT, &format!("the roster has {count} voters"), || {
+        let voters = home.metrics().sum(&["causet_redis_roster"]);
+        ((voters - f64::from(count)).abs() < 0.5).ok_or(voters)
+    });
 }
 
 /// Lets one test at a time open 10,000 connections. Returns `None` if the test must be skipped.

@@ -5,10 +5,11 @@
 //! therefore get long timeouts, unless their test first calls [`detect_silence`] or
 //! [`use_defaults`]. A killed or stopped node is noticed in any case, because its connections end.
 //!
-//! No test outlasts the long timeouts, so a test that depends on one fails every time. Two such
+//! No test outlasts the long timeouts, so a test that depends on one fails every time. Three such
 //! dependencies are easy to miss. A node counts the last report of a killed peer until the link
 //! would have timed out, which delays the removal of expired values. A node that has served a
-//! repair also keeps its handoff copies for the call timeout.
+//! repair also keeps its handoff copies for the call timeout. And the lease of a Redis home scales
+//! with the link's timeout, so a site outlasts planned stops, but no crash of a node on its roster.
 //!
 //! The timeouts are environment variables, so a test's own flag or variable overrides them.
 

@@ -29,7 +29,7 @@ const NODES: usize = 4;
 /// The active users of each site. The number shares no factor with the cycles in [`Site::serve`].
 const USERS: usize = 11;
 
-/// The commands that add to a count, and read it. At level 3, 0.7.0 has only the first two.
+/// The commands that add to a count, and read it. At level 3, 0.7.0 has only the first.
 const COUNTS: [(&str, &str); 4] = [
     ("INCR views", "GET views"),
     ("HINCRBY visits page 1", "HGET visits page"),
@@ -339,31 +339,27 @@ fn upgrade_from_level_3(in_sites: bool) {
     // A conditional write may conflict with its own first attempt at an owner that is stopping.
     load.set_conditional_writes(false);
     let verify = start_verify(&cluster);
-    under_traffic(
-        &mut cluster,
-        if in_sites { 2 } else { 0 },
-        |cluster, traffic| {
-            await_level(cluster, 3);
-            assert_eq!(formats(&dir), [4; NODES]);
-            for node in 0..NODES {
-                traffic.replace_program(cluster, node, &current());
-                await_level(cluster, 5);
-                if node < NODES - 1 {
-                    until(TIMEOUT, "all directories have format 6", || {
-                        formats(&dir) == [6; NODES]
-                    });
-                }
-                if in_sites {
-                    traffic.counts.store(COUNTS.len(), SeqCst);
-                }
-                load.check(&format!("the upgrade of node {node}"));
+    under_traffic(&mut cluster, usize::from(in_sites), |cluster, traffic| {
+        await_level(cluster, 3);
+        assert_eq!(formats(&dir), [4; NODES]);
+        for node in 0..NODES {
+            traffic.replace_program(cluster, node, &current());
+            await_level(cluster, 5);
+            if node < NODES - 1 {
+                until(TIMEOUT, "all directories have format 6", || {
+                    formats(&dir) == [6; NODES]
+                });
             }
-            await_format_7(&dir);
-            assert_serves_level_5(cluster, in_sites);
-            finish_verify(verify);
-            load.finish(&sessions(cluster, &credentials));
-        },
-    );
+            if in_sites {
+                traffic.counts.store(COUNTS.len(), SeqCst);
+            }
+            load.check(&format!("the upgrade of node {node}"));
+        }
+        await_format_7(&dir);
+        assert_serves_level_5(cluster, in_sites);
+        finish_verify(verify);
+        load.finish(&sessions(cluster, &credentials));
+    });
 
     Client::of(&cluster[1]).run_all([
         "HINCRBY old:hash f 2",

@@ -38,6 +38,8 @@ fn a_node_that_starts_empty_frees_its_expired_keys() {
     cluster.stop_all();
     cluster[0].restart();
     cluster[0].await_ready();
+    // The node does not know the other's site, and so counts it as a voter of its own.
+    redis::await_service(&cluster[0]);
     outlast_short_lived_keys(&cluster[0]);
 }
 

@@ -226,7 +226,7 @@ fn a_cursor_survives_the_conversions_of_lua() {
 }
 
 #[test]
-fn a_script_without_keys_runs_at_the_global_home_if_its_database_is_global() {
+fn a_script_without_keys_runs_at_the_global_site_if_its_database_is_global() {
     for prefix in ["redis/3/", "redis/"] {
         let nodes = ["east", "west"].map(|it| {
             redis::site_node(

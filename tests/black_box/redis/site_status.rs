@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::sites::home_first;
 use crate::support::redis::{self, Client};
 use crate::support::shards::shard_of_node;
 use crate::support::{
-    Cluster, Process, Replica, ReplicaBuilder, Signal, TIMEOUT, causet, eventually, ports,
+    Cluster, Process, Replica, ReplicaBuilder, Signal, TIMEOUT, causet, eventually, http, ports,
     timeouts, tools,
 };
 
@@ -97,7 +98,7 @@ fn the_status_warns_of_a_site_that_spans_distant_nodes() {
 }
 
 #[test]
-fn the_status_warns_of_two_homes_while_a_site_is_cut() {
+fn the_status_warns_of_two_homes_if_two_nodes_without_a_witness_lose_each_other() {
     if tools::require_program("ss", &["--version"]).is_none() {
         return;
     }
@@ -106,6 +107,37 @@ fn the_status_warns_of_two_homes_while_a_site_is_cut() {
     proxy.isolate(&cluster[0]);
     cluster.await_separation();
     await_warning(&cluster[0], "there are 2 Redis homes for site east");
+}
+
+#[test]
+fn a_home_that_is_cut_off_from_two_nodes_serves_nobody_and_the_status_says_so() {
+    if tools::require_program("ss", &["--version"]).is_none() {
+        return;
+    }
+    timeouts::detect_silence();
+    let (cluster, proxy) = Cluster::behind_proxy(["east"; 3].map(node));
+    let [home, second, third] = home_first(&cluster);
+    let isolated = &cluster[home];
+    proxy.isolate(isolated);
+    redis::await_home_among(&cluster, &[second, third], "site");
+    Client::of(&cluster[second]).expect("INCR n", "1");
+    http::await_status(isolated.endpoint(), "/ready?linked", 503);
+    Client::of(isolated).expect("SENTINEL GET-MASTER-ADDR-BY-NAME east", "nil");
+    let reply = Client::of(isolated).try_call(&["INCR", "n"]);
+    // A node without a home also closes its connections.
+    assert!(
+        reply.iter().all(|it| it.code() == Some("TRYAGAIN")),
+        "{reply:?}"
+    );
+    let finding = format!("Redis commands fail at {}", isolated.name());
+    eventually(TIMEOUT, &finding, || {
+        let text = isolated.cli(&["status"]).stdout;
+        text.contains(&finding).ok_or(text)
+    });
+
+    proxy.heal();
+    redis::await_home(&cluster);
+    Client::of(isolated).expect("INCR n", "2");
 }
 
 #[test]

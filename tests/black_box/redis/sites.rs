@@ -10,10 +10,12 @@ mod held_script;
 pub(crate) mod long_scripts;
 mod publishing;
 mod relay;
+mod replicas;
 mod room;
 mod script_limits;
 mod scripts;
 mod sentinel;
+mod slow_readers;
 mod stalls;
 
 use crate::support::redis::{Client, TwoSites, await_home, await_home_among, site_node};
@@ -57,7 +59,7 @@ pub(super) fn clients<const N: usize>(cluster: &Cluster) -> [Client; N] {
     home_first(cluster).map(|it| Client::of(&cluster[it]))
 }
 
-/// Restarts the home, which hands its site over to the node that has been healthy longest.
+/// Restarts the home, which hands its site over to another node of the roster.
 pub(super) fn restart_home(cluster: &mut Cluster) {
     let home = await_home(cluster);
     cluster[home].stop();
@@ -66,13 +68,20 @@ pub(super) fn restart_home(cluster: &mut Cluster) {
     assert_ne!(await_home(cluster), home, "the home has failed back");
 }
 
-/// Restarts other nodes until `node` is the home.
+/// Makes `node` the home of a site with one shard, by stopping all other nodes for a moment.
 pub(crate) fn move_home_to(cluster: &mut Cluster, node: usize) {
-    for _ in 1..cluster.iter().len() {
-        if await_home(cluster) != node {
-            restart_home(cluster);
-        }
+    if await_home(cluster) == node {
+        return;
     }
+    let others: Vec<_> = (0..cluster.iter().len()).filter(|it| *it != node).collect();
+    for &other in &others {
+        cluster[other].stop();
+    }
+    await_home_among(cluster, &[node], "site");
+    for &other in &others {
+        cluster[other].rejoin();
+    }
+    cluster.await_connected();
     assert_eq!(await_home(cluster), node);
 }
 

@@ -205,6 +205,10 @@ fn sites_with_stored_keys(dir: &TempDir) -> Story {
         redis::node(timeouts::QUICK_RECOVERY).settings(&[("data-dir", &data)])
     });
     let (cluster, proxy) = Cluster::behind_proxy(redis::in_own_regions(nodes));
+    // The directories name two more members, whose unknown sites prevent any election.
+    for node in cluster.iter() {
+        node.cli(&["promote", "--yes"]).expect_code(0);
+    }
     Story::at(TwoSites { cluster, proxy }, 0)
 }
 

@@ -111,8 +111,13 @@ fn work_through_a_rolling_restart(count: usize, settings: &[(&str, &str)], on_di
             }
         };
         await_grants();
-        for _ in 0..count {
-            restart_home(&mut cluster);
+        restart_home(&mut cluster);
+        await_grants();
+        for node in 0..count {
+            cluster[node].stop();
+            cluster[node].rejoin();
+            cluster.await_connected();
+            redis::await_home(&cluster);
             await_grants();
         }
         drop(guard);

@@ -6,27 +6,26 @@ use super::{GLOBAL, clients, home_first, restart_home};
 use crate::support::redis::{self, Client, DATABASES};
 use crate::support::{Cluster, TIMEOUT, slots, until};
 
-fn expect_refusal(client: &mut Client, command: &str, advice: &[&str]) {
-    let reply = client.call(command);
-    assert_eq!(reply.code(), Some("UNSUPPORTED"), "{command}: {reply}");
-    assert!(
-        advice.iter().all(|it| reply.to_string().contains(it)),
-        "{reply}"
-    );
-}
-
 #[test]
 fn three_nodes_with_only_a_redis_port_are_one_redis() {
-    let cluster = redis::site_of((0..3).map(|_| redis::node(&[])));
-    let mut clients = clients::<3>(&cluster);
+    let cluster = Cluster::spawn((0..3).map(|_| redis::node(&[])).collect());
+    cluster.await_connected();
+    cluster.iter().for_each(redis::await_service);
+    let mut clients = [0, 1, 2].map(|it| Client::of(&cluster[it]));
+    for round in 1..=200 {
+        let number = round.to_string();
+        clients[round % 3].expect(&format!("SET k {number}"), "OK");
+        for reader in &mut clients {
+            reader.expect("GET k", &number);
+        }
+    }
     for round in 1..=200 {
         let number = round.to_string();
         let writer = &mut clients[round % 3];
-        writer.expect(&format!("SET k {number}"), "OK");
         writer.expect(&format!("SETNX lock{number} first"), "1");
         writer.expect("INCR n", &number);
         for reader in &mut clients {
-            reader.expect("MGET k n", &format!("[{number} {number}]"));
+            reader.expect("GET n", &number);
             reader.expect(&format!("SETNX lock{number} second"), "0");
         }
     }

@@ -1,13 +1,13 @@
-//! No single fault stops the plain commands at the other nodes.
+//! A site outlasts each single fault, and only its home runs commands meanwhile.
 
 use std::time::Duration;
 
 use super::{GLOBAL, counted, home_first, move_home_to};
 use crate::support::faulty_disk::{Fault, FaultyDisk};
 use crate::support::files::{path_in, temp_dir};
-use crate::support::redis::{self, Client, await_home, await_home_among};
+use crate::support::redis::{self, Client, await_home, await_home_among, await_voters};
 use crate::support::waiting::sleep;
-use crate::support::{Cluster, TIMEOUT, eventually, ports, timeouts};
+use crate::support::{Cluster, TIMEOUT, eventually, ports, timeouts, until};
 
 /// A node notices a pause of this length when it wakes.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -33,10 +33,11 @@ fn expect_decision(client: &mut Client, command: &str, expected: &str) {
 
 #[test]
 fn a_site_outlasts_the_crashes_of_its_homes_and_repeats_only_reads() {
+    timeouts::detect_silence();
     let mut cluster = redis::site(3, &[]);
     let [home, second, third] = home_first(&cluster);
     let [mut reader, mut writer] = [second, third].map(|it| Client::of(&cluster[it]));
-    writer.expect_all(&[("SETNX lock a", "1"), ("WAIT 2 0", "2")]);
+    writer.expect("SETNX lock a", "1");
     cluster[home].freeze();
     reader.send("GET lock\r\n").unwrap();
     writer.send("INCR n\r\n").unwrap();
@@ -50,6 +51,7 @@ fn a_site_outlasts_the_crashes_of_its_homes_and_repeats_only_reads() {
     expect_service(&mut writer, "after-one");
 
     let home = await_home_among(&cluster, &[second, third], "site");
+    await_voters(&cluster[home], 2);
     cluster[home].kill();
     let mut last = if home == second { writer } else { reader };
     expect_service(&mut last, "after-two");
@@ -61,9 +63,8 @@ fn a_frozen_home_is_replaced_discards_its_relayed_commands_and_can_then_stutter_
     timeouts::detect_silence();
     let cluster = redis::site(3, timeouts::QUICK_RECOVERY);
     let [home, second, third] = home_first(&cluster);
-    let [mut woken, mut reader, mut writer] =
-        [home, second, third].map(|it| Client::of(&cluster[it]));
-    writer.expect_all(&[("SETNX k old", "1"), ("WAIT 2 0", "2")]);
+    let [mut reader, mut writer] = [second, third].map(|it| Client::of(&cluster[it]));
+    writer.expect("SETNX k old", "1");
     cluster[home].freeze();
     writer.send("INCR unanswered\r\n").unwrap();
     reader.expect("GET k", "old");
@@ -73,12 +74,13 @@ fn a_frozen_home_is_replaced_discards_its_relayed_commands_and_can_then_stutter_
     for round in 0..3 {
         cluster[home].thaw();
         expect_service(&mut reader, &format!("awake{round}"));
-        woken.expect("PING", "PONG");
+        Client::of(&cluster[home]).expect("PING", "PONG");
         cluster[home].freeze();
         expect_service(&mut writer, &format!("asleep{round}"));
     }
     cluster[home].thaw();
     assert_ne!(await_home(&cluster), home);
+    let mut woken = Client::of(&cluster[home]);
     expect_decision(&mut woken, "SETNX lock b", "0");
     cluster.await_convergence(TIMEOUT);
     woken.expect("GET unanswered", "nil");
@@ -102,7 +104,7 @@ fn a_woken_node_relays_only_the_writes_of_clients_that_still_wait() {
 }
 
 #[test]
-fn plain_commands_that_a_full_home_refuses_run_once_at_their_own_node_and_decisions_do_not() {
+fn the_refusal_of_a_full_home_goes_to_the_client_of_a_node_that_has_room() {
     let nodes = ["400000", "40000000"].map(|bytes| {
         redis::site_node(
             "east",
@@ -113,16 +115,17 @@ fn plain_commands_that_a_full_home_refuses_run_once_at_their_own_node_and_decisi
     move_home_to(&mut cluster, 0);
     let mut client = Client::of(&cluster[1]);
     let page = redis::incompressible(20_000);
-    for round in 1..=30 {
-        client.expect_all(&[
-            ("INCR before", round.to_string().as_str()),
-            (&format!("SET page{round} {page}"), "OK"),
-            ("INCR after", &round.to_string()),
-        ]);
-    }
-    assert!(counted(&cluster[1], &["fallbacks_total"]) > 0);
-    client.expect(&format!("SETNX lock {page}"), "-OOM");
-    client.expect("DBSIZE", "32");
+    let mut pages = 0;
+    until(TIMEOUT, "the home is full", || {
+        let reply = client.call(&format!("SET page{pages} {page}"));
+        assert!(matches!(reply.code(), None | Some("OOM")), "{reply}");
+        pages += usize::from(reply.code().is_none());
+        reply.code().is_some()
+    });
+    assert!(pages < 30, "{pages} pages exceed the home's store");
+    client.expect("DBSIZE", &pages.to_string());
+    assert_eq!(cluster[1].digest()["keys"], pages);
+    assert_eq!(counted(&cluster[1], &["commands_total", "\"SET\""]), 0);
 }
 
 #[test]
@@ -161,7 +164,7 @@ fn only_global_keys_wait_for_another_site() {
     let home = await_home_among(&cluster, &[0, 1], "global");
     let [mut local, mut global] = [(); 2].map(|()| Client::of(&cluster[1 - home]));
     global.expect_all(&[("SETNX global:lock a", "1"), ("WAIT 1 0", "1")]);
-    // With the tests' long timeouts, the frozen node stays the global home.
+    // With the tests' long timeouts, the frozen node stays within reach.
     cluster[home].freeze();
     global.send("GET global:lock\r\n").unwrap();
     expect_service(&mut local, "k");

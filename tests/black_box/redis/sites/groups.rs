@@ -105,7 +105,7 @@ fn a_group_awaits_its_disk_only_at_its_end_also_while_a_member_is_down() {
     let [home, other] = home_first(&cluster);
     Client::of(&cluster[home]).run_all(["SET a 0", "WAIT 1 0"]);
     cluster[home].kill();
-    cluster.await_views(TIMEOUT, &[other], &[other]);
+    redis::await_home_among(&cluster, &[other], "site");
     let mut client = Client::of(&cluster[other]);
     until(TIMEOUT, "a transaction keeps within its span", || {
         let before = counted(&cluster[other], &["stepwise_groups"]);
@@ -174,6 +174,7 @@ fn a_script_that_is_always_long_stays_whole_in_each_run() {
 #[test]
 fn a_script_for_another_shard_outlives_its_home() {
     slots::HEAVY.take_slot();
+    timeouts::detect_silence();
     let mut cluster = redis::site(4, &[("shard-count", "2")]);
     let [home, owner] = home_first(&cluster);
     let [latch] = foreign_names(&cluster[home]);
@@ -201,7 +202,7 @@ fn a_script_across_shards_outlives_an_owner_that_freezes() {
     let cluster = redis::site(4, &settings);
     let first = shard_of_node(&cluster[await_home(&cluster)]);
     let owners = cluster.iter().filter(|it| shard_of_node(it) != first);
-    // The home prefers one of the two.
+    // One of the two is the serving owner.
     for (round, owner) in owners.enumerate() {
         let home = &cluster[await_home(&cluster)];
         let [latch] = foreign_names(owner);
@@ -211,7 +212,13 @@ fn a_script_across_shards_outlives_an_owner_that_freezes() {
         );
         let script = HeldScript::start(home, &latch, "", &additions);
         owner.freeze();
-        assert_eq!(script.finish(home).to_string(), "3");
+        // A reply that waits for a failed serving owner is in doubt.
+        let reply = script.finish(home);
+        assert!(
+            reply.number() == Some(3) || reply.code() == Some("INDOUBT"),
+            "{reply}"
+        );
+        Client::of(home).expect(&format!("SCARD {target}"), &(3 * (round + 1)).to_string());
         owner.thaw();
         cluster.await_connected();
         cluster.await_convergence(TIMEOUT);

@@ -18,13 +18,13 @@ fn link_breaks(cluster: &Cluster) -> f64 {
     cluster.iter().map(breaks).sum()
 }
 
-/// Connects to a node, and waits until it makes decisions.
+/// Waits until a node runs commands, and connects to it.
 fn successor(node: &Replica) -> Client {
-    let mut client = Client::of(node);
     until(TIMEOUT, "the node takes over", || {
-        client.call("SETNX probe 1").code().is_none()
+        let reply = Client::of(node).try_call(&["SETNX", "probe", "1"]);
+        reply.is_ok_and(|it| it.code().is_none())
     });
-    client
+    Client::of(node)
 }
 
 fn add_jobs(client: &mut Client, count: usize) {
@@ -41,6 +41,7 @@ fn add_jobs(client: &mut Client, count: usize) {
 #[test]
 fn a_crash_of_the_home_in_the_middle_of_a_long_move_loses_no_job() {
     slots::HEAVY.take_slot();
+    timeouts::detect_silence();
     let mut cluster = redis::site(2, &[]);
     let [home, other] = home_first(&cluster);
     let mut client = Client::of(&cluster[home]);
@@ -153,7 +154,7 @@ fn other_writes_wait_for_a_long_script_while_reads_and_links_go_on() {
     Client::of(home).expect("MGET waiting abandoned", "[2 nil]");
     assert_eq!(home.get("http", &Metadata::none()).status, 404);
     assert!(link_breaks(&cluster) <= breaks);
-    assert_eq!(counted(nodes[1], &["fallbacks"]), 0);
+    assert_eq!(counted(nodes[1], &["commands_total", "INCR"]), 0);
     assert_eq!(
         home_first::<1>(&cluster).map(|it| cluster[it].address()),
         [home.address()]

@@ -57,7 +57,7 @@ fn values_and_replies_of_megabytes_are_relayed() {
     assert_eq!(replies[0].items(), vec![value.clone(); 3]);
     assert_eq!(replies[2..4], vec![value; 2]);
     assert_eq!([1, 4].map(|it| replies[it].number()), [Some(1), Some(2)]);
-    assert_eq!(counted(other, &["fallbacks_total"]), 0);
+    assert_eq!(counted(other, &["commands_total", "GET"]), 0);
 }
 
 #[test]

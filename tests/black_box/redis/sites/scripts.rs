@@ -6,7 +6,7 @@ use std::thread;
 use super::held_script::HeldScript;
 use super::{GLOBAL, SMALL_BUDGETS, clients, home_first, restart_home, two_sites};
 use crate::support::redis::{self, Client, await_home_among};
-use crate::support::{Cluster, TIMEOUT, bad_scripts, slots, until};
+use crate::support::{Cluster, TIMEOUT, bad_scripts, slots, timeouts, until};
 
 const COUNT: &str = "return redis.call('INCR', KEYS[1])";
 
@@ -18,7 +18,7 @@ fn load(client: &mut Client, source: &str) -> String {
 }
 
 #[test]
-fn a_script_reaches_the_global_home_within_its_pipeline_and_must_declare_a_global_key() {
+fn a_script_reaches_the_global_site_within_its_pipeline_and_must_declare_a_global_key() {
     let nodes = ["east", "east", "west"].map(|it| redis::site_node(it, GLOBAL));
     let cluster = Cluster::spawn(nodes.into());
     cluster.await_connected();
@@ -258,6 +258,7 @@ mod long {
     #[ignore = "second tier"]
     fn a_script_from_any_node_runs_at_all_through_a_rolling_restart_and_a_crash_until_it_is_flushed()
      {
+        timeouts::detect_silence();
         let mut cluster = redis::site(3, &[]);
         let calls = [0, 1, 2].map(|node| {
             let hash = load(
