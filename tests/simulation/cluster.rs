@@ -1,7 +1,9 @@
 //! A simulated cluster that runs in virtual time, with helpers to send it requests and inject
 //! faults.
 
+use std::cell::Cell;
 use std::future::Future;
+use std::io::Write as _;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +26,31 @@ use causet_simulator::network::{Network, Route};
 use futures::future::join_all;
 use tokio::time::Instant;
 
-/// Runs `scenario` to completion in virtual time.
+thread_local! {
+    /// The beginning of this thread's latest scenario.
+    static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Runs `scenario` to completion in virtual time. Set `RUST_LOG` to see the nodes' logs.
 pub(crate) fn run<T: 'static>(scenario: impl Future<Output = T> + 'static) -> T {
     // Boxing erases the future's type, so the runtime is compiled once instead of once per test.
-    in_virtual_time(Box::pin(scenario))
+    let scenario = Box::pin(scenario);
+    in_virtual_time(Box::pin(async {
+        log_with_virtual_times();
+        scenario.await
+    }))
+}
+
+fn log_with_virtual_times() {
+    BEGAN.set(Some(Instant::now()));
+    // Only the first test of the process installs the logger.
+    let _ = env_logger::Builder::from_env(env_logger::Env::new().default_filter_or("off"))
+        .is_test(true)
+        .format(|line, record| {
+            let elapsed = BEGAN.get().map_or_default(|it| it.elapsed());
+            writeln!(line, "{:>6} ms: {}", elapsed.as_millis(), record.args())
+        })
+        .try_init();
 }
 
 /// A cluster on its own simulated network. Nodes are identified by their index.

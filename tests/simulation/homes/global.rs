@@ -1,4 +1,4 @@
-//! Global keys have one home for both sites, whose own homes are nodes 0 and 2.
+//! The east serves the global keys for both sites, whose homes are nodes 0 and 2.
 
 use causet_simulator::homes::Layout;
 use futures::future::{join, join_all};
@@ -110,7 +110,7 @@ fn a_global_decision_during_a_long_repair_hides_no_write_of_the_site() {
 }
 
 #[test]
-fn other_keys_do_not_wait_for_the_global_home() {
+fn other_keys_do_not_wait_for_the_site_of_the_global_keys() {
     run(async {
         let sites = Sites::settled(layout(&[2, 2])).await;
         sites.separate(&[0, 1], &[2, 3]);
@@ -158,4 +158,54 @@ fn a_site_that_starts_before_its_link_repeats_no_decision_and_waits_only_10_s() 
             assert_eq!(sites.call(0, "SETNX global:item b").await, expected);
         });
     }
+}
+
+#[test]
+fn after_a_heal_the_east_learns_of_the_locks_of_its_stand_in() {
+    run(async {
+        let sites = Sites::settled(layout(&[2, 2])).await;
+        let keys = sites.heal_with_missing_locks().await;
+        sleep_ms(200).await;
+        for key in keys.iter().rev() {
+            let reply = sites.code(0, &format!("SETNX {key} b")).await;
+            assert!(["0", "-TRYAGAIN"].contains(&&*reply), "{key}: {reply}");
+        }
+    });
+}
+
+#[test]
+fn a_site_that_is_far_behind_its_stand_in_skips_none_of_its_locks() {
+    run(async {
+        let sites = Sites::settled(layout(&[2, 2])).await;
+        let keys = sites.heal_with_missing_locks().await;
+        sleep_ms(6_000).await;
+        let read = format!("EXISTS {}", keys.join(" "));
+        assert_eq!(sites.code(0, &read).await, "-TRYAGAIN");
+        for key in keys.iter().rev() {
+            let reply = sites.code(3, &format!("SETNX {key} b")).await;
+            assert!(["0", "-TRYAGAIN"].contains(&&*reply), "{key}: {reply}");
+        }
+    });
+}
+
+#[test]
+fn planned_stops_in_the_east_fail_no_global_command_of_the_west() {
+    run(async {
+        let sites = Sites::settled(layout(&[2, 2])).await;
+        let stops = async {
+            for node in [0, 1] {
+                sleep_ms(500).await;
+                sites.restart(node).await;
+            }
+            for node in [0, 1] {
+                sleep_ms(500).await;
+                sites.stop(node).await;
+            }
+            sleep_ms(2_000).await;
+        };
+        let increment = |_| "INCR global:n".to_owned();
+        let counts = sites.repeat_during(stops, &[2, 3], increment).await;
+        counts.assert_counted_up();
+        counts.assert_none_failed();
+    });
 }

@@ -29,7 +29,7 @@ fn in_a_planned_stop_all_commands_wait_for_the_running_transaction() {
 }
 
 #[test]
-fn a_node_takes_its_metadata_to_the_next_home_after_a_crash() {
+fn a_node_that_has_missed_a_lock_does_not_succeed_a_crashed_home() {
     run(async {
         let site = Sites::settled(layout(&[3])).await;
         site.network.slow_down_copies(Some(1));
@@ -39,18 +39,7 @@ fn a_node_takes_its_metadata_to_the_next_home_after_a_crash() {
         site.crash(0, false);
         sleep_ms(50).await;
         assert_eq!(site.call(2, "SETNX lock b").await, "0");
-    });
-}
-
-#[test]
-fn after_a_heal_the_remaining_home_learns_of_the_locks_of_the_other() {
-    run(async {
-        let sites = Sites::settled(layout(&[2, 2])).await;
-        let keys = sites.heal_with_missing_locks().await;
-        sleep_ms(200).await;
-        for key in keys.iter().rev() {
-            let reply = sites.code(0, &format!("SETNX {key} b")).await;
-            assert!(["0", "-TRYAGAIN"].contains(&&*reply), "{key}: {reply}");
-        }
+        assert_eq!(site.call(1, "SETNX lock b").await, "0");
+        assert_eq!(site.site_homes(), [2; 2]);
     });
 }

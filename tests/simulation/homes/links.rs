@@ -6,8 +6,9 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::{Layout, Sites, layout, sharded, sleep_ms};
-use crate::cluster::run;
+use crate::cluster::{run, until};
 
+/// A simulated disk stalls now and then, which the tests for stalls cannot allow.
 fn without_disks(layout: Layout) -> Layout {
     Layout {
         disks: None,
@@ -67,53 +68,100 @@ fn the_home_does_not_flap_with_a_link() {
         for _ in 0..4 {
             site.separate(&[0], &[1]);
             sleep_ms(5_000).await;
-            assert_eq!(site.site_homes(), [2; 3]);
+            assert_eq!(site.site_homes(), [0; 3]);
+            assert_eq!(site.roster(0, "member"), [0, 2]);
             site.network.heal();
             sleep_ms(5_000).await;
-            assert_eq!(site.site_homes(), [2; 3]);
+            assert_eq!(site.site_homes(), [0; 3]);
+            assert!(site.has_full_roster(0));
         }
     });
 }
 
 #[test]
-fn the_return_of_a_node_with_writes_stalls_only_its_own_clients_which_keep_reading_them() {
-    for layout in [layout(&[2]), layout(&[3]), layout(&[3, 2])] {
+fn the_return_of_an_isolated_node_stalls_only_its_own_clients() {
+    for layout in [layout(&[3]), layout(&[3, 2])] {
         run(async move {
             let sites = Sites::settled(without_disks(layout)).await;
-            let mut spared = sites.nodes_of(0);
-            let lone = spared.pop().unwrap();
-            sites.isolate(lone);
+            sites.isolate(2);
             sleep_ms(4_000).await;
-            assert_eq!(sites.call(lone, "SETNX alone a; INCR other").await, "1; 1");
+            assert_eq!(sites.call(0, "INCR other").await, "1");
             sites.network.heal();
             let returned = async {
                 for number in 2..=21 {
-                    assert_eq!(sites.call(lone, "INCR other").await, number.to_string());
+                    assert_eq!(sites.call(2, "INCR other").await, number.to_string());
                     sleep_ms(100).await;
                 }
             };
-            futures::join!(sites.assert_no_stall(&spared), returned);
-            assert_eq!(sites.call(0, "MGET alone other").await, "[a 21]");
+            futures::join!(sites.assert_no_stall(&[0, 1]), returned);
+            assert!(sites.has_full_roster(0));
         });
     }
 }
 
+/// Two voters that lose each other both go on alone. Node 1 does so in a new term.
 #[test]
-fn the_lone_node_that_has_the_clients_stays_their_home_after_the_heal() {
-    for serving in [0, 1] {
+fn of_two_lone_homes_the_later_term_stays_and_gets_the_writes_of_both() {
+    run(async {
+        let site = Sites::settled(layout(&[2])).await;
+        site.separate(&[0], &[1]);
+        sleep_ms(3_000).await;
+        assert_eq!(site.site_homes(), [0, 1]);
+        for node in site.nodes() {
+            assert_eq!(site.call(node, "INCR n").await, "1");
+        }
+        site.network.heal();
+        site.settle().await;
+        assert_eq!(site.site_homes(), [1; 2]);
+        until(10_000, "both increments", async || {
+            site.call(0, "GET n").await == "2"
+        })
+        .await;
+    });
+}
+
+#[test]
+fn no_count_goes_back_if_a_detour_opens_late_and_the_link_returns() {
+    for sizes in [&[2, 1][..], &[3]] {
         run(async move {
-            let sites = Sites::settled(without_disks(layout(&[2]))).await;
-            sites.separate(&[0], &[1]);
-            sleep_ms(3_000).await;
-            for _ in 0..10 {
-                sites.call(serving, "INCR alone").await;
+            let sites = Sites::settled(layout(sizes)).await;
+            let detour = format!(r#"causet_redis_detour{{peer="{}"}}"#, sites.address(0));
+            let has_detour = || sites.sample(1, &detour) == Some(1);
+            let fault = async {
                 sleep_ms(200).await;
-            }
-            sites.network.heal();
-            sites.assert_no_stall(&[serving]).await;
-            assert_eq!(sites.site_homes(), [serving; 2]);
+                sites.separate(&[0], &[1]);
+                // The link breaks after a second. Opening the detour then takes four delayed hops.
+                sleep_ms(800).await;
+                let delay = Duration::from_millis(100);
+                sites.network.slow_down(sites.address(2), delay);
+                until(3_000, "a detour", async || has_detour()).await;
+                sleep_ms(1_500).await;
+                sites.network.heal();
+                until(20_000, "the link", async || !has_detour()).await;
+                sleep_ms(1_000).await;
+            };
+            let counts = sites
+                .repeat_during(fault, &[0, 1], |_| "INCR n".into())
+                .await;
+            counts.assert_counted_up();
         });
     }
+}
+
+/// Node 1 lacks a write of the west, on which the next write of its home depends.
+#[test]
+fn a_late_write_from_another_site_stalls_no_reply() {
+    run(async {
+        let sites = Sites::settled(without_disks(layout(&[3, 1]))).await;
+        sites.network.block(sites.address(3), sites.address(1));
+        assert_eq!(sites.call(3, "SET cause a").await, "OK");
+        until(100, "the write at the home", async || {
+            sites.call(0, "GET cause").await == "a"
+        })
+        .await;
+        sites.assert_no_stall(&[0, 1, 2]).await;
+        assert!(sites.has_full_roster(0));
+    });
 }
 
 #[test]

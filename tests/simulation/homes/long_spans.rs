@@ -7,7 +7,7 @@ use causet_simulator::homes::{Layout, WorkStep};
 use causet_simulator::plan::{DiskState, Durability};
 use futures::join;
 
-use super::{Sites, layout, sharded, sleep_ms};
+use super::{Sites, freezing, layout, sharded, sleep_ms};
 use crate::cluster::run;
 
 const GROUP: u64 = 1;
@@ -36,29 +36,16 @@ impl Sites {
         self.work.runs_of(GROUP).iter().any(|it| it.is_complete)
     }
 
-    /// Returns the counters that no long span may raise.
-    fn disturbances(&self) -> Vec<u64> {
-        self.totals(&[
-            "causet_redis_fallbacks_total",
-            "causet_redis_stepwise_groups_total",
-        ])
-    }
-
-    /// Returns the names of keys that `node` does not own.
-    fn foreign_keys(&self, node: usize) -> impl Iterator<Item = String> {
-        let keys = (0..100).map(|it| format!("key{it}"));
-        keys.filter(move |it| !self.owns(node, it))
+    /// Returns the number of groups that have run command by command.
+    fn stepwise_groups(&self) -> u64 {
+        self.totals(&["causet_redis_stepwise_groups_total"])[0]
     }
 }
 
 #[test]
 fn a_pause_freezes_a_group_and_the_timers_of_its_node() {
     run(async {
-        let site = Sites::settled(Layout {
-            freezes: true,
-            ..layout(&[3])
-        })
-        .await;
+        let site = Sites::settled(freezing(&[3])).await;
         let pause = async {
             site.work.reach(GROUP, 0).await;
             let metrics = || site.cluster().handle(0).unwrap().metrics_text();
@@ -86,7 +73,6 @@ fn a_stop_just_after_the_beginning_of_a_long_group_waits_for_it() {
     for delay_ms in [0, 50, 99, 120] {
         run(async move {
             let site = Sites::settled(layout(&[3])).await;
-            let before = site.disturbances();
             let stop = async {
                 site.work.reach(GROUP, 0).await;
                 sleep_ms(delay_ms).await;
@@ -103,13 +89,14 @@ fn a_stop_just_after_the_beginning_of_a_long_group_waits_for_it() {
             assert_committed(&replies);
             assert_eq!([count, holder], ["1", "last"]);
             assert_eq!(site.call(2, "MGET lock n").await, "[last 1]");
-            assert_eq!(site.disturbances(), before);
+            assert_eq!(site.stepwise_groups(), 0);
         });
     }
 }
 
-/// A span holds back the ticks that time a save. The home therefore gives way during a span only if
-/// the last tick before it finds the disk slow. A short group puts the long one behind a tick.
+/// A span holds back the ticks that time a save. The home therefore begins a handover during a span
+/// only if the last tick before it finds the disk slow. A short group puts the long one behind a
+/// tick.
 #[test]
 fn a_handover_for_a_slow_disk_waits_for_a_long_span_and_fails_no_command() {
     let delays_ms = (950..1_150).step_by(40);
@@ -117,15 +104,14 @@ fn a_handover_for_a_slow_disk_waits_for_a_long_span_and_fails_no_command() {
     assert!(hits.count() > 0, "no handover has met a span");
 }
 
-/// Returns true if the home has given way during its span.
+/// Returns true if the home has begun a handover during its span.
 async fn hang_disk_before_a_long_group(delay_ms: u64) -> bool {
     let site = Sites::settled(layout(&[3])).await;
-    let before = site.disturbances();
     site.cluster().set_disk(0, DiskState::Hung);
     let recovery = async {
         sleep_ms(1_700).await;
         site.cluster().set_disk(0, DiskState::Healthy);
-        site.work.runs_of(GROUP).iter().any(|it| it.node == 0) && site.site_homes() == [1; 3]
+        site.work.runs_of(GROUP).iter().any(|it| it.node == 0) && site.site_homes().is_empty()
     };
     let short = async {
         sleep_ms(delay_ms).await;
@@ -156,7 +142,7 @@ async fn hang_disk_before_a_long_group(delay_ms: u64) -> bool {
     assert_committed(&replies);
     assert_eq!([early, count, holder], ["OK", "1", "last"]);
     assert_eq!(site.call(2, "MGET lock n early").await, "[last 1 v]");
-    assert_eq!(site.disturbances(), before);
+    assert_eq!(site.stepwise_groups(), 0);
     is_hit
 }
 
@@ -169,7 +155,6 @@ fn a_forwarded_write_at_the_beginning_of_a_long_span_counts_once() {
                 ..sharded(&[4])
             })
             .await;
-            let before = site.disturbances();
             let keys: Vec<String> = site.foreign_keys(0).take(4).collect();
             let add = async |key: &str, delay_ms| {
                 site.work.reach(GROUP, 0).await;
@@ -187,7 +172,7 @@ fn a_forwarded_write_at_the_beginning_of_a_long_span_counts_once() {
             assert_eq!([early, middle, late], ["1"; 3]);
             let read = format!("MGET {}", keys.join(" "));
             assert_eq!(site.call(2, &read).await, "[last 1 1 1]");
-            assert_eq!(site.disturbances(), before);
+            assert_eq!(site.stepwise_groups(), 0);
         });
     }
 }

@@ -1,8 +1,5 @@
 //! The west of 2 + 2 nodes drains a queue of the east.
 
-use causet::core::roles::Assignments;
-use causet_simulator::homes::Deployment;
-
 use super::{Sites, layout, sharded, sleep_ms};
 use crate::cluster::run;
 
@@ -10,12 +7,7 @@ use crate::cluster::run;
 fn a_drained_job_does_not_return_after_restarts_at_the_site_that_took_it() {
     for layout in [layout(&[2, 2]), sharded(&[2, 2])] {
         run(async move {
-            let mut deployment = Deployment::new(&layout, 1);
-            let east = deployment.settings[0].redis_site.clone().unwrap();
-            for settings in &mut deployment.settings {
-                settings.redis_home = Assignments::new([(east.clone(), "redis/0/jobs".into())]);
-            }
-            let sites = Sites::started(deployment).await;
+            let sites = Sites::with_queue(layout).await;
             assert_eq!(sites.call(0, "RPUSH jobs a b").await, "2");
             sleep_ms(1_000).await;
             sites.separate(&[0, 1], &[2, 3]);

@@ -1,10 +1,13 @@
 //! A site reads its own writes while it repairs after an outage, however near the other site is.
 //!
-//! A repair brings one slot after another. A client that reads a repaired slot makes its whole site
-//! depend on writes that the other slots lack, and only the other site has those.
+//! A site that has restarted first catches up for at most 10 s, and then serves during the rest of
+//! its repair. A repair brings one slot after another. A client that reads a repaired slot makes
+//! its whole site depend on writes that the other slots lack, and only the other site has those.
 
 use std::time::Duration;
 
+use causet::core::redis::election::LAST_RESORT_MS;
+use causet::core::redis::home::Scope;
 use causet_simulator::homes::Deployment;
 use futures::future::{join_all, join4};
 use rand::rngs::ChaCha8Rng;
@@ -21,7 +24,7 @@ const MISSED_KEYS: usize = 200;
 const COUNTERS: usize = 50;
 const SETS: usize = 7;
 /// In virtual time, like all times here.
-const TRAFFIC_TIME: Duration = Duration::from_secs(25);
+const TRAFFIC_TIME: Duration = Duration::from_secs(30);
 
 /// An outage in the west, and the traffic after it.
 #[derive(Debug, Clone, Copy)]
@@ -46,7 +49,7 @@ struct Outage {
 }
 
 impl Outage {
-    /// The west returns beside the east, and each lacks writes of the other for seconds.
+    /// The west returns beside the east, and each lacks writes of the other for over 10 s.
     const NEARBY: Self = Self {
         seed: 0,
         round_trip_ms: 0,
@@ -55,7 +58,7 @@ impl Outage {
         stagger_ms: 0,
         is_forgotten: false,
         unsent_keys: 160,
-        repair_bytes_per_s: 30_000,
+        repair_bytes_per_s: 10_000,
         served: &WEST,
         has_visitors: false,
         restarts_idle_node: false,
@@ -74,7 +77,7 @@ impl Outage {
             stagger_ms: draw(rng, &[0, 0, 300, 1_500, 2_500, 4_000]),
             is_forgotten: rng.random_ratio(2, 3),
             unsent_keys: draw(rng, &[0, 40, 160]),
-            repair_bytes_per_s: draw(rng, &[30_000, 60_000, 150_000]),
+            repair_bytes_per_s: draw(rng, &[10_000, 30_000, 150_000]),
             served: draw(rng, &[&WEST[..], &[2], &[3]]),
             has_visitors: rng.random(),
             restarts_idle_node: rng.random(),
@@ -164,6 +167,14 @@ impl Traffic<'_> {
         .await;
     }
 
+    /// Waits until the site of `node` serves.
+    async fn await_home(&self, node: usize) {
+        until(LAST_RESORT_MS + 3_000, "a home", async || {
+            self.sites.home(node, Scope::Site).is_some()
+        })
+        .await;
+    }
+
     /// Numbers the requests of one client, until the end.
     fn requests(&self) -> impl Iterator<Item = usize> {
         (1..).take_while(|_| self.began.elapsed() < TRAFFIC_TIME)
@@ -180,6 +191,7 @@ impl Traffic<'_> {
     }
 
     async fn add_members(&self, nodes: &[usize]) {
+        self.await_home(nodes[0]).await;
         for number in self.requests() {
             let key = format!("members{}:{}", nodes[0], number % SETS);
             let transaction = format!("MULTI; ZADD {key} 1 {number}; ZCARD {key}; EXEC");
@@ -192,6 +204,7 @@ impl Traffic<'_> {
 
     /// Counts in many slots, and reads keys that bring dependencies on the outage's writes.
     async fn count_and_browse(&self, nodes: &[usize]) {
+        self.await_home(nodes[0]).await;
         for number in self.requests() {
             let node = nodes[number % nodes.len()];
             self.expect(node, &format!("GET absent{number}"), "nil")
@@ -293,7 +306,7 @@ mod long {
                 stagger_ms,
                 is_forgotten,
                 unsent_keys: 40,
-                repair_bytes_per_s: 35_000,
+                repair_bytes_per_s: 12_000,
                 ..Outage::NEARBY
             }
             .check();
