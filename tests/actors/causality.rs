@@ -17,6 +17,7 @@ macro_rules! take {
 mod availability;
 mod catch_up;
 mod clients;
+mod confirmations;
 mod eviction;
 mod fixtures;
 mod garbage;

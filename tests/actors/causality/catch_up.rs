@@ -4,7 +4,7 @@ use causet::core::membership::liveness::Contact;
 use causet::core::replica::CatchUpStatus;
 use causet::messages::causality::{ReadCatchUp, ReadHealth};
 
-use super::fixtures::{id, member, write};
+use super::fixtures::{address, generation, id, member, write};
 use super::harness::Harness;
 use super::short_wait::report_link;
 use crate::support::{in_virtual_time, pass};
@@ -35,22 +35,23 @@ fn a_node_has_caught_up_once_it_has_the_writes_of_its_peers() {
 }
 
 #[test]
-fn the_health_shows_a_lack_of_steady_links_and_of_reported_writes() {
+fn the_health_shows_the_steady_links_and_the_open_dials() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let health = async || node.actor.ask(|reply| ReadHealth { reply }).await;
         report_link(&node, 2, Contact::Settling, 0).await;
-        report_link(&node, 3, Contact::Absent, 0).await;
-        assert!(health().await.is_isolated);
+        report_link(&node, 3, Contact::Pending, 0).await;
+        let before = health().await;
+        assert!(before.is_serving && before.steady.is_empty());
+        assert_eq!(before.generation, generation(1));
+        assert_eq!(before.dialling, [address(3)].into());
 
         report_link(&node, 2, Contact::Steady, 0).await;
-        for _ in 0..4 {
-            node.hear(2, &[id(2, 1)]).await;
-            pass(250).await;
-        }
-        assert!(!health().await.is_isolated);
-        let lag_ms = health().await.lag_ms.unwrap_or(u64::MAX);
-        node.push(write(id(2, 1), &[])).await;
-        assert!(health().await.lag_ms.is_some_and(|it| it < lag_ms));
+        report_link(&node, 3, Contact::Absent, 0).await;
+        let written = node.put(&[]).await.id().timestamp;
+        let after = health().await;
+        assert_eq!(after.steady, [address(2)].into());
+        assert!(after.dialling.is_empty());
+        assert!((written..after.clock_limit).contains(&after.clock));
     });
 }
