@@ -60,8 +60,8 @@ async fn sleep_ms(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
-/// A deployment in which the first node of each site is its home, and each roster is full. The first
-/// site, the east, serves the global keys.
+/// A deployment in which the first node of each site is its home, and each roster is full. The
+/// first site, the east, serves the global keys.
 struct Sites(Deployment);
 
 impl Deref for Sites {
