@@ -260,7 +260,7 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
                 let (name, run, message) = *election;
                 let address = channel.peer;
                 self.step(context, |site, now| {
-                    (site.homes).receive_election(name, Voter { address, run }, message, now);
+                    (site.homes).receive_election(&name, Voter { address, run }, message, now);
                 });
             }
             ConnectionEvent::Reported(_)

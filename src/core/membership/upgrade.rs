@@ -12,6 +12,9 @@ use std::collections::BTreeSet;
 use crate::core::Millis;
 use crate::core::id::Address;
 
+/// The latest version of the peer protocol.
+pub const PROTOCOL: u8 = 14;
+
 /// A member that has not answered this long after the node's start no longer delays the check,
 /// unless that member is old.
 const ANSWER_WAIT_MS: Millis = 10_000;

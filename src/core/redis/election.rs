@@ -509,7 +509,7 @@ impl Election {
         if matches!(self.role, Role::Candidate(Campaign { poll: None, .. })) {
             self.poll(PollKind::Real, site, now);
         } else {
-            self.take_office(tally, site, now);
+            self.take_office(&tally, site, now);
         }
     }
 
@@ -522,7 +522,7 @@ impl Election {
             self.term = (self.term + 1).max(site.clock.ms());
             self.voted_for = Some(self.contacts.own);
             tally.has_roster_majority = false;
-            self.take_office(tally, site, now);
+            self.take_office(&tally, site, now);
         }
     }
 
@@ -535,7 +535,7 @@ impl Election {
 
 /// The home's side.
 impl Election {
-    fn take_office(&mut self, tally: Tally, site: &Surroundings, now: Millis) {
+    fn take_office(&mut self, tally: &Tally, site: &Surroundings, now: Millis) {
         self.record.term = self.term;
         self.record.number = 0;
         if !tally.has_roster_majority {
@@ -547,7 +547,7 @@ impl Election {
             self.record.former = Roster::default();
             self.record.former.members.clone_from(&tally.electors);
             let has_voted = |node: &Address| tally.electors.iter().any(|it| it.address == *node);
-            self.record.absent = site.nodes.clone();
+            self.record.absent.clone_from(&site.nodes);
             self.record.absent.retain(|it| !has_voted(it));
         }
         self.promotion = None;

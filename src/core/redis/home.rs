@@ -159,14 +159,14 @@ impl Homes {
         self.pauses.tick(now);
         let sites: Vec<Zone> = self.elections.keys().cloned().collect();
         for site in sites {
-            self.elect(site, |election, facts| election.tick(facts, now, random));
+            self.elect(&site, |election, facts| election.tick(facts, now, random));
         }
     }
 
     /// Processes a message from `peer` about the home of `site`.
     pub fn receive_election(
         &mut self,
-        site: Zone,
+        site: &Zone,
         peer: Voter,
         message: ElectionMessage,
         now: Millis,
@@ -192,13 +192,13 @@ impl Homes {
     /// Passes an event to the election of `site`, and queues the resulting messages.
     fn elect(
         &mut self,
-        site: Zone,
+        site: &Zone,
         event: impl FnOnce(&mut Election, &Surroundings) -> Vec<Outgoing>,
     ) {
         let Some(started_at) = self.started_at else {
             return;
         };
-        let facts = self.surroundings(&site);
+        let facts = self.surroundings(site);
         let witness = Election::new(self.own(), self.timing, started_at);
         let election = self.elections.entry(site.clone()).or_insert(witness);
         let messages = event(election, &facts).into_iter();

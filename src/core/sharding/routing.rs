@@ -192,12 +192,12 @@ impl Topology {
     /// - the owners that are farther than both the nearest owner and `radius`;
     /// - the owners in other sites, unless the first owner to try is itself in another site;
     /// - all unreachable nodes, whose distance is unknown until they return.
-    pub fn possibly_far(&self, shard: ShardId, radius: Option<Distance>) -> BTreeSet<Address> {
+    pub fn possibly_far(&self, shard: ShardId, radius: Distance) -> BTreeSet<Address> {
         let owners = self.candidates(shard, OwnerChoice::Nearest);
         let nearest = owners.iter().map(|it| self.distance_to(*it)).min();
         let far = owners.iter().filter(|owner| {
             let distance = self.distance_to(**owner);
-            Some(distance) > radius && !distance.is_about(nearest.unwrap_or_default())
+            distance > radius && !distance.is_about(nearest.unwrap_or_default())
                 || self.is_outside_site(**owner) && !self.is_outside_site(owners[0])
         });
         far.chain(&self.unreachable).copied().collect()
@@ -367,8 +367,7 @@ mod tests {
 
     #[test]
     fn an_owner_is_far_beyond_both_the_nearest_and_the_radius() {
-        let far =
-            |topology: Topology, radius| Vec::from_iter(topology.possibly_far(S1, Some(radius)));
+        let far = |topology: Topology, radius| Vec::from_iter(topology.possibly_far(S1, radius));
         assert_eq!(
             far(measured([0, 5, 80], &[]), Distance::LOCAL),
             addresses(&[6])

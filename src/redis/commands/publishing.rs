@@ -89,7 +89,7 @@ pub(crate) async fn subscribe(
         check_length(name)?;
         check_grant(&context.client, topic, name)?;
     }
-    let channels = channels_of(context)?;
+    let channels = channels_of(context);
     let subscriber = context
         .subscriber
         .get_or_insert_with(|| channels.new_subscriber());
@@ -108,7 +108,7 @@ pub(crate) async fn subscribe(
 }
 
 pub(crate) fn unsubscribe(context: &mut Context, call: Call, topic: Topic) -> CommandResult {
-    let channels = channels_of(context)?;
+    let channels = channels_of(context);
     let subscriber = context
         .subscriber
         .get_or_insert_with(|| channels.new_subscriber());
@@ -121,13 +121,13 @@ pub(crate) fn unsubscribe(context: &mut Context, call: Call, topic: Topic) -> Co
     Ok(())
 }
 
-fn channels_of<'a>(context: &Context<'a>) -> CommandResult<&'a Channels> {
+fn channels_of<'a>(context: &Context<'a>) -> &'a Channels {
     let site = &context.port.site;
-    Ok(if context.client.is_at_sentinel {
+    if context.client.is_at_sentinel {
         &site.sentinel_channels
     } else {
         &site.channels
-    })
+    }
 }
 
 fn leave(subscriber: &mut Subscriber, out: &mut Output, call: Call, topic: Topic) -> CommandResult {

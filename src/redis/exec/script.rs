@@ -85,7 +85,7 @@ pub(super) async fn evaluate(
     context.out.is_resp3 = is_resp3;
     context.client.database = database;
     if !result.as_ref().is_err_and(CommandError::is_restart) {
-        evaluation.follow_duration(context)?;
+        evaluation.follow_duration(context);
         evaluation.update(
             scripting.habits().entry(script.hash()),
             take_has_added(context),
@@ -173,7 +173,7 @@ impl Evaluation<'_> {
                 }
                 event => return scripts::result_of(event),
             };
-            self.follow_duration(context)?;
+            self.follow_duration(context);
             self.check_time(context).await?;
             self.parts += request.count();
             let command = Command::parse(request, context.client.database, context).await;
@@ -218,14 +218,13 @@ impl Evaluation<'_> {
 
     /// Records the script as long-running as soon as its current execution has become long.
     /// Recording this only when the script ends would miss an endless script.
-    fn follow_duration(&mut self, context: &Context) -> CommandResult {
+    fn follow_duration(&mut self, context: &Context) {
         let group = context.caller.group.as_ref();
         if !self.is_long && group.is_some_and(|it| it.is_long()) {
             self.is_long = true;
             let mut habits = context.port.site.scripting.habits();
             habits.entry(self.script.hash()).was_long = true;
         }
-        Ok(())
     }
 
     fn follow_effects(&self, context: &Context) {

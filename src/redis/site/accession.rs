@@ -141,7 +141,8 @@ async fn survey(
         let peers = view.homes.peers.linked().filter_map(|(address, report)| {
             let run = report.run;
             let voter = Voter { address, run };
-            Some((voter, view.channels.get(&address)?.clone())).filter(|_| is_asked(voter, report))
+            let channel = view.channels.get(&address)?;
+            is_asked(voter, report).then(|| (voter, channel.clone()))
         });
         peers.collect()
     });

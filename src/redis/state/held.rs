@@ -35,8 +35,9 @@ impl KeyUse {
         if keys.is_empty() || !map.is_sharded() {
             self.shards = ShardMask::ALL;
         } else {
-            keys.iter()
-                .for_each(|it| self.shards.insert(map.shard_of(it)));
+            for key in keys {
+                self.shards.insert(map.shard_of(key));
+            }
         }
     }
 

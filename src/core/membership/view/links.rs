@@ -18,8 +18,8 @@ use crate::core::collect::CollectTree;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::membership::liveness::{Contact, LinkStatus, LivenessReport};
+use crate::core::membership::upgrade::PROTOCOL;
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::PROTOCOL;
 
 impl Membership {
     /// Records the status of this node's link to `address`; `None` means that the link has stopped.

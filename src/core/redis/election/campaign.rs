@@ -74,8 +74,8 @@ impl Campaign {
         let peers = self.votes.iter().map(|(voter, it)| (*voter, &it.0));
         let votes: BTreeMap<Voter, &Vote> = peers.chain([(contacts.own, own)]).collect();
         let supporters = |least: Support| -> (BTreeSet<Voter>, BTreeSet<Voter>) {
-            let voters = votes.iter().filter(|(_, vote)| vote.support >= least);
-            voters
+            let supporting = votes.iter().filter(|(_, vote)| vote.support >= least);
+            supporting
                 .map(|(voter, _)| *voter)
                 .partition(|it| site.nodes.contains(&it.address))
         };

@@ -47,7 +47,7 @@ pub struct Leadership {
 
 impl Leadership {
     pub(super) fn new(
-        tally: Tally,
+        tally: &Tally,
         record: &RosterRecord,
         contacts: &Contacts,
         now: Millis,

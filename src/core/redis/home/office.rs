@@ -76,7 +76,7 @@ impl Homes {
         };
         let is_overdue = now >= since + HANDOVER_MS && !self.health.is_in_long_span;
         if let Some(heir) = self.heir().filter(|_| is_idle || is_overdue) {
-            self.elect(self.site().clone(), |election, facts| {
+            self.elect(&self.site().clone(), |election, facts| {
                 election.hand_over(heir, facts.clock, now)
             });
         }
@@ -94,7 +94,7 @@ impl Homes {
         if !self.surroundings(&site).may_stand {
             return Err(PromotionRefusal::Unfit);
         }
-        self.elect(site, |election, _| {
+        self.elect(&site, |election, _| {
             election.promote(now);
             Vec::new()
         });
