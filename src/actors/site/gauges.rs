@@ -8,6 +8,9 @@ use crate::core::redis::home::Homes;
 use crate::core::wire::election::Roster;
 use crate::metrics::Metrics;
 
+/// A node warns once it has had no home for this long, so that even the last resort has failed.
+const HOMELESS_WARNING_MS: Millis = 15_000;
+
 /// Logs and exports changes of the homes (the nodes that run Redis commands). It remembers the
 /// state that it last reported.
 #[derive(Debug)]
@@ -23,6 +26,7 @@ pub(super) struct HomeGauges {
     /// is not the home.
     roster: Option<(Roster, BTreeSet<Address>, bool)>,
     old_peer: Option<Address>,
+    is_homeless: bool,
     /// For each other site whose job queues are unreachable or have been taken over, the state that
     /// was last reported: "out of reach" or "taken over".
     lost_queues: BTreeMap<Zone, &'static str>,
@@ -44,6 +48,7 @@ impl HomeGauges {
             has_global_keys,
             roster: None,
             old_peer: None,
+            is_homeless: false,
             lost_queues: BTreeMap::new(),
         }
     }
@@ -79,6 +84,12 @@ impl HomeGauges {
     fn show_readiness(&mut self, homes: &Homes, now: Millis) {
         let has_home = self.metrics.redis_has_home.with_label_values::<&str>(&[]);
         has_home.set(homes.has_home(now).into());
+        let is_homeless = homes.homeless_ms(now) >= HOMELESS_WARNING_MS;
+        if !std::mem::replace(&mut self.is_homeless, is_homeless) && is_homeless {
+            log::warn!(
+                "the Redis port has no home, and refuses data commands; see `causet status`"
+            );
+        }
         if std::mem::replace(&mut self.old_peer, homes.old_peer()) == self.old_peer {
             return;
         }
@@ -95,7 +106,8 @@ impl HomeGauges {
         // A change shows once it is complete, when the former roster has become the new one.
         let record = record.filter(|it| it.number > 0 || it.former == it.roster);
         let roster = record.map(|it| (it.former.clone(), it.absent.clone(), homes.is_protected()));
-        if std::mem::replace(&mut self.roster, roster) == self.roster {
+        let before = std::mem::replace(&mut self.roster, roster);
+        if before == self.roster {
             return;
         }
         let metrics = &self.metrics;
@@ -119,7 +131,9 @@ impl HomeGauges {
                 .set(1);
             names.push(format!("{node} ({role})"));
         }
-        log::info!("the roster of the Redis port is {}", names.join(", "));
+        if before.is_none_or(|it| it.0 != *roster) {
+            log::info!("the roster of the Redis port is {}", names.join(", "));
+        }
         let protected = metrics.redis_protected.with_label_values::<&str>(&[]);
         protected.set((*is_protected).into());
         for node in absent {

@@ -231,8 +231,16 @@ impl NodeSession {
         deadline: Deadline,
     ) -> Result<ForwardResponse, ServiceError> {
         let forwarder = &self.router.forwarder;
-        if forwarder.serving_owners().is_some() {
-            return scatter::at_one_owner(self.handle(), forwarder, operation, deadline).await;
+        while forwarder.serving_owners().is_some() {
+            let result = scatter::at_one_owner(self.handle(), forwarder, operation, deadline).await;
+            // The next serving owner is named a moment after the former one has gone.
+            if !matches!(result, Err(ServiceError::NoOwnerAvailable))
+                || !self.expects_owners()
+                || deadline.remaining().limit_ms() == 0
+            {
+                return result;
+            }
+            sleep(PAUSE).await;
         }
         // While replication is far behind, commands skip the writes that their owner lacks. The
         // wait must therefore happen at the owner that they most likely use.
