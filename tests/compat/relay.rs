@@ -54,6 +54,6 @@ fn each_relay_frame_is_skipped_except_for_the_region_in_a_report() {
     let east = Frame::Regions(RegionReport::of("east".parse().unwrap()).into());
     let mut expected = vec![east; 5];
     expected.extend([Frame::SpanMarks(vec![true, false]), Frame::Goodbye]);
-    let decoded: Vec<_> = std::iter::from_fn(|| decoder.next_frame().unwrap()).collect();
-    assert_eq!(decoded, expected);
+    let frames: Vec<_> = std::iter::from_fn(|| decoder.next_frame().unwrap()).collect();
+    assert_eq!(frames, expected);
 }

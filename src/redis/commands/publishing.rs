@@ -107,6 +107,7 @@ pub(crate) async fn subscribe(
     result
 }
 
+#[expect(clippy::unnecessary_wraps, reason = "the signature of a handler")]
 pub(crate) fn unsubscribe(context: &mut Context, call: Call, topic: Topic) -> CommandResult {
     let channels = channels_of(context);
     let subscriber = context

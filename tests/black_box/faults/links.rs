@@ -130,7 +130,7 @@ fn a_member_of_0_7_0_keeps_the_directory_at_format_6_until_it_is_upgraded() {
     always(now(), std::time::Duration::from_secs(11), || {
         assert_eq!(format_of(&data), 6);
     });
-    let _upgraded = upgraded.view(&replica.name()).spawn();
+    let _upgraded = upgraded.view(replica.name()).spawn();
     await_stamp(&replica, &data);
 }
 
