@@ -20,6 +20,7 @@ const FORMAT_3: &str = "directory-3";
 const FORMAT_4: &str = "directory-4";
 const FORMAT_5: &str = "directory-5";
 const FORMAT_6: &str = "directory-6";
+const FORMAT_7: &str = "directory-7";
 const REPORTS: &str = "directory-5-reports";
 const ELEMENTS: &str = "directory-6-elements";
 const RESHARDED: &str = "directory-1-resharded";
@@ -239,6 +240,20 @@ fn assert_has_redis_keys(replica: &Replica) {
     assert_eq!(client.call("HGET hash g").bytes(), b"\xff");
     client.expect("MGET logout expired", "[nil nil]");
     client.expect("DBSIZE", "16");
+}
+
+/// Without the stored regions, the two absent members would count as nodes of east, which could
+/// then elect no home.
+#[test]
+fn format_7_opens_with_its_keys_and_the_regions_of_its_absent_members() {
+    let dir = temp_dir();
+    let cluster = start_as(|| redis::site_node("east", &[]), FORMAT_7, &dir, 1);
+    redis::await_home(&cluster);
+    Client::of(&cluster[0]).expect_all(&[
+        ("GET session", "ann"),
+        ("HGETALL hash", "[f v]"),
+        ("INCR count", "8"),
+    ]);
 }
 
 #[test]
