@@ -23,7 +23,8 @@ const STEPS = {
   get: async (client, key) => (await client.get(key)) ?? "none",
   delete: (client, key) => client.unlink(key).then(() => "ok"),
   count: (client, key) => client.incr(key),
-  lock: (client, key) => client.set(key, "me", { NX: true, EX: 900 }).then((reply) => (reply ? "granted" : "held")),
+  lock: async (client, key) =>
+    (await client.set(key, "me", { NX: true, EX: 900 })) ? "granted" : "held",
 };
 
 async function main() {
