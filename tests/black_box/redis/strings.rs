@@ -207,7 +207,9 @@ fn sites_with_stored_keys(dir: &TempDir) -> Story {
     let (cluster, proxy) = Cluster::behind_proxy(redis::in_own_regions(nodes));
     // The directories name two more members, whose unknown sites prevent any election.
     for node in cluster.iter() {
-        node.cli(&["promote", "--yes"]).expect_code(0);
+        until(TIMEOUT, "the node has started, and is promoted", || {
+            node.cli(&["promote", "--yes"]).code == Some(0)
+        });
     }
     Story::at(TwoSites { cluster, proxy }, 0)
 }
