@@ -15,7 +15,7 @@ const HTTP_PORT: u16 = 8090;
 const CLIENTS: usize = 6;
 const SESSIONS_PER_CLIENT: usize = 20;
 
-/// Starts HAProxy with the unchanged file that `causet init` writes for the nodes.
+/// Starts `haproxy` with the unchanged file that `causet init` writes for the nodes.
 fn start_balancer() -> Haproxy {
     let dir = temp_dir();
     let hosts = NODES.map(|it| format!("{}:{HTTP_PORT}", ip(it))).join(",");
