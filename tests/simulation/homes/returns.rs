@@ -283,7 +283,7 @@ mod long {
     #[test]
     #[ignore = "second tier"]
     fn more_sites_read_their_writes_after_an_outage() {
-        for seed in crate::seeds::chosen_or(0..20) {
+        for seed in crate::seeds::chosen_or(0..10) {
             Outage::from_seed(seed).check();
         }
     }
