@@ -27,7 +27,7 @@ pub(crate) struct RosterStatus<'a> {
     pub(crate) witness: Option<Address>,
     /// The nodes that were absent when a last resort chose a home, and have not returned.
     pub(crate) absent: &'a [Address],
-    /// What would protect the site. `None` if it is protected.
+    /// The step that would protect the site. `None` if it is protected.
     pub(crate) remedy: Option<Remedy>,
 }
 

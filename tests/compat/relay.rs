@@ -10,7 +10,7 @@ use crate::fixture;
 const RELAY: u8 = 12;
 
 /// The fixtures that hold a list of frames, and the length of each frame. The lists have no lengths
-/// of their own, and this build no longer knows the shapes.
+/// of their own, and this build does not know the shapes.
 const LISTS: [(&str, &[usize]); 4] = [
     ("relay-frames", &[22, 22, 22, 22, 22, 9, 4, 9, 3, 3]),
     ("detour-frames", &[39, 39, 39, 42, 39, 10, 5]),

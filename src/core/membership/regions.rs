@@ -13,7 +13,7 @@ use crate::core::id::{Address, Zone};
 /// The region of a node's Redis port; `None` if the node has no such port.
 pub type PortRegion = Option<Zone>;
 
-/// What a node tells its peers about regions.
+/// The regions that a node reports to its peers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RegionReport {
     /// The sender's own region.
@@ -32,7 +32,7 @@ impl RegionReport {
     }
 }
 
-/// What this node knows of the other nodes' regions.
+/// The other nodes' regions, as far as this node knows them.
 #[derive(Debug, Default)]
 pub(super) struct KnownRegions {
     /// The regions in the table `[regions]`.

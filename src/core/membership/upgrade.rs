@@ -15,8 +15,8 @@ use crate::core::id::Address;
 /// The latest version of the peer protocol.
 pub const PROTOCOL: u8 = 14;
 
-/// A member that has not answered this long after the node's start no longer delays the check,
-/// unless that member is old.
+/// After the node's start, the check waits this long for a silent member. It waits for an old
+/// member without a limit.
 const ANSWER_WAIT_MS: Millis = 10_000;
 
 /// The state of one node's upgrade check.

@@ -50,7 +50,7 @@ impl ShardMask {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InDoubt;
 
-/// What the home knows about its peers at one tick.
+/// The roster, the peers' grants and the shard map, as the home knows them at one tick.
 #[derive(Debug, Clone)]
 pub struct RosterFacts {
     /// The members of either roster.

@@ -68,7 +68,7 @@ impl Timing {
     }
 }
 
-/// What the rest of the node knows about a site. The default is that of a witness.
+/// The inputs of a site's election: its nodes and their fitness. The default is that of a witness.
 #[derive(Debug, Clone, Default)]
 pub struct Surroundings {
     /// All nodes of the site, including those that are down and those of unknown site.

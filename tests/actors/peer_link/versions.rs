@@ -1,4 +1,4 @@
-//! What a link carries in protocols 13 and 14, and the refusal of 13 after the upgrade check.
+//! The frames of a link in protocols 13 and 14, and the refusal of 13 after the upgrade check.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a node keeps of its members beside the checkpoint: their regions, and the state of the
+//! The notes that a node stores beside its checkpoint: the members' regions, and the state of the
 //! upgrade check.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use crate::core::id::{Address, Zone};
 use crate::core::membership::liveness::Contact;
 use crate::core::membership::regions::{PortRegion, RegionReport};
 
-/// What a node has learned of the other nodes. The order of the fields is part of the stored
+/// The regions and releases of the other nodes. The order of the fields is part of the stored
 /// format.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MemberNotes {
