@@ -33,11 +33,9 @@ use self::detours::Detours;
 use self::gauges::HomeGauges;
 use self::terms::Terms;
 use crate::core::Millis;
-use crate::core::id::Address;
+use crate::core::id::{Address, Scope};
 use crate::core::redis::home::{Homes, TICK_MS};
-use crate::core::replica::ReplicaHealth;
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::election::Voter;
 use crate::core::wire::relay::RelayFrame;
 use crate::messages::causality::{AwaitWrites, ReadHealth};
 use crate::messages::lifecycle::Halt;
@@ -49,13 +47,14 @@ use crate::messages::site::{BeginServing, LeaveSite, Promote, SitePort, SiteView
 use crate::metrics::Metrics;
 use crate::time::LeaseClock;
 
+type Ctx = Context<Site>;
+
 const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// The parts from which a [`Site`] is built.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct SiteParts {
-    /// The shared value in which the actor publishes snapshots of its state. The actor takes its
-    /// initial state from this value.
+    /// The actor takes its initial state from this value, and publishes each later one in it.
     pub view: SharedValue<SiteView>,
     /// The members, as `View` publishes them.
     pub topology: SharedValue<Topology>,
@@ -69,14 +68,13 @@ pub struct SiteParts {
     pub clock: LeaseClock,
     /// The seed of the random delays in elections.
     pub seed: u64,
-    /// True if the settings name global keys, whose home the metrics then show.
-    pub has_global_keys: bool,
+    /// The scopes whose homes the metrics show.
+    pub scopes: &'static [Scope],
     /// The node's metrics.
     pub metrics: Metrics,
 }
 
-/// The actor that chooses the homes (the nodes that run a site's Redis commands), and owns the
-/// connections on which commands are relayed to them.
+/// The actor that elects the homes, and owns the connections on which commands are relayed to them.
 #[derive(Debug)]
 pub struct Site {
     parts: SiteParts,
@@ -87,9 +85,8 @@ pub struct Site {
     random: ChaCha8Rng,
     detours: Detours,
     gauges: HomeGauges,
-    /// The channel on which the links announce new connections. The actor starts to read the
-    /// channel, and leaves `None` here, when the first `ReplicaHealth` arrives. It waits until then
-    /// because reports to peers need the generation from that message.
+    /// The links' new connections. They wait here for the replica's first report of its health,
+    /// because the reports to peers need its generation.
     unopened: Option<mpsc::UnboundedReceiver<RelayOpened>>,
 }
 
@@ -102,35 +99,35 @@ impl Site {
             terms: Terms::default(),
             random: ChaCha8Rng::seed_from_u64(parts.seed),
             detours: Detours::new(parts.topology.clone(), parts.port.budget.clone()),
-            gauges: HomeGauges::new(parts.metrics.clone(), parts.has_global_keys),
+            gauges: HomeGauges::default(),
             unopened: Some(connections),
             parts,
         }
     }
 
-    /// Runs `event` on the actor's state. Then updates the connections through third nodes
-    /// (detours) and this node's term, sends the election's messages, and publishes a new
-    /// `SiteView`.
-    fn step(&mut self, context: &mut Context<Self>, event: impl FnOnce(&mut Self, Millis)) {
+    /// Runs `event` on the actor's state. Then updates the detours and this node's term, sends the
+    /// election's messages, and publishes a new `SiteView`.
+    fn step<T>(&mut self, ctx: &mut Ctx, event: impl FnOnce(&mut Self, Millis) -> T) -> T {
         let now = self.parts.clock.now();
         self.homes.begin_step(self.parts.topology.get(), now);
-        event(self, now);
-        self.end_step(context, now);
+        let result = event(self, now);
+        self.end_step(ctx, now);
+        result
     }
 
-    fn end_step(&mut self, context: &mut Context<Self>, now: Millis) {
-        self.detours.review(&mut self.homes, now);
-        self.homes.hand_over_if_due(self.terms.is_idle(), now);
+    fn end_step(&mut self, ctx: &mut Ctx, now: Millis) {
+        self.detours.review(&mut self.homes.peers, now);
+        self.homes.hand_over_if_due(self.terms.issued == 0, now);
         let messages = self.homes.end_step(now);
         // The term comes first, because a home must have given up its lease before it invites.
-        let issued = (self.terms).follow(&mut self.homes, &self.channels, &self.parts, now);
-        if let Some(returned) = issued {
-            context.spawn(returned.into_actor(self).map(|_, site, context| {
-                site.step(context, |site, _| site.terms.permit_returned());
+        (self.terms).follow(&mut self.homes, &self.channels, &self.parts, now);
+        if let Some(returned) = self.terms.issue_permit(&self.homes) {
+            ctx.spawn(returned.into_actor(self).map(|_, site, ctx| {
+                site.step(ctx, |site, _| site.terms.issued -= 1);
             }));
         }
         for (site, (receiver, message)) in messages {
-            let frame = RelayFrame::Election((site, self.homes.own().run, message).into());
+            let frame = RelayFrame::Election(site, self.homes.own().run, message.into());
             let channels = self.channels.values();
             for channel in channels.filter(|it| receiver.is_none_or(|peer| peer == it.peer)) {
                 channel.send_urgent(frame.clone());
@@ -138,70 +135,58 @@ impl Site {
         }
         self.parts.view.set(SiteView {
             homes: self.homes.clone(),
-            carries_detours: self.detours.has_transits(),
+            carries_detours: !self.detours.transits.is_empty(),
             channels: self.channels.clone(),
-            term: self.terms.current().cloned(),
-            permit: self.terms.permit(),
+            term: self.terms.current.clone(),
+            permit: self.terms.permit.clone(),
         });
     }
 
-    fn tick(&mut self, context: &mut Context<Self>) {
-        self.step(context, |site, now| {
-            site.homes.tick(now, site.random.next_u64());
-        });
-        let now = self.parts.clock.now();
-        if let Some(term) = self.terms.current() {
-            term.repeat_requests(now);
-        }
-        self.gauges.update(&self.homes, now);
+    fn tick(&mut self, ctx: &mut Ctx) {
+        let random = self.random.next_u64();
+        self.step(ctx, |site, now| site.homes.tick(now, random));
+        let parts = &self.parts;
+        (self.gauges).update(&parts.metrics, &self.homes, parts.scopes, parts.clock.now());
     }
 
     /// Polls `Causality` for the replica's health. The polling is separate from this actor's ticks,
     /// so that a slow reply from `Causality` is not mistaken for a pause of the whole process.
-    fn follow_health(&mut self, context: &mut Context<Self>) {
+    fn follow_health(&mut self, ctx: &mut Ctx) {
         let (reply, health) = oneshot::channel();
-        // If the mailbox is full, the message and its reply channel are dropped. The future below
-        // then schedules the next poll as usual.
+        // A full mailbox drops the message with its reply channel. The next poll follows as usual.
         let _ = self.parts.read_health.offer(ReadHealth { reply });
-        context.spawn(health.into_actor(self).map(|health, site, context| {
+        ctx.spawn(health.into_actor(self).map(|health, site, ctx| {
             if let Ok(health) = health {
-                site.observe(health, context);
+                site.step(ctx, |site, now| site.homes.observe(health, now));
+                if let Some(connections) = site.unopened.take() {
+                    ctx.add_stream(stream_of(connections));
+                }
             }
-            context.run_later(TICK, Self::follow_health);
+            ctx.run_later(TICK, Self::follow_health);
         }));
     }
 
-    fn observe(&mut self, health: ReplicaHealth, context: &mut Context<Self>) {
-        self.step(context, |site, now| site.homes.observe(health, now));
-        if let Some(connections) = self.unopened.take() {
-            context.add_stream(stream_of(connections));
-        }
+    /// Adds the Redis port's writes as a stand-in to this node's report, whenever there are more.
+    fn follow_stand_ins(&mut self, ctx: &mut Ctx) {
+        let shared = self.parts.port.stand_ins.clone();
+        let known = shared.get();
+        self.step(ctx, |site, _| site.homes.report.stand_ins.merge(&known));
+        let changed = async move { shared.wait_for(|it| *it != *known).await }.into_actor(self);
+        ctx.spawn(changed.map(|(), site, ctx| site.follow_stand_ins(ctx)));
     }
 
     /// Starts to serve a new connection, which replaces any earlier connection to the same peer.
-    fn open(&mut self, opened: RelayOpened, is_detour: bool, context: &mut Context<Self>) {
-        let channel = Arc::new(RelayChannel::new(
-            opened.peer,
-            opened.outgoing,
-            opened.urgent,
-        ));
-        context.add_stream(stream_of(Connection::start(
-            channel.clone(),
-            opened.incoming,
-            &self.parts,
-        )));
-        self.step(context, |site, now| {
-            site.homes.peers.connect(opened.peer, is_detour, now);
+    fn open(&mut self, opened: RelayOpened, ctx: &mut Ctx) {
+        let is_detour = opened.urgent.is_none();
+        let (channel, events) = Connection::start(opened, self.parts.clone());
+        ctx.add_stream(stream_of(events));
+        self.step(ctx, |site, now| {
+            site.homes.peers.connect(channel.peer, is_detour, now);
             if !is_detour {
                 site.detours.add_link(channel.clone(), now);
             }
-            site.channels.insert(opened.peer, channel);
+            site.channels.insert(channel.peer, channel);
         });
-    }
-
-    /// False if `channel` has ended, or a later connection to its peer has replaced it.
-    fn is_current(&self, channel: &Arc<RelayChannel>) -> bool {
-        (self.channels.get(&channel.peer)).is_some_and(|it| Arc::ptr_eq(it, channel))
     }
 }
 
@@ -212,95 +197,71 @@ fn stream_of<T>(mut receiver: mpsc::UnboundedReceiver<T>) -> impl Stream<Item = 
 impl Actor for Site {
     type Context = Context<Self>;
 
-    fn started(&mut self, context: &mut Context<Self>) {
-        self.follow_health(context);
-        context.run_interval(TICK, Self::tick);
+    fn started(&mut self, ctx: &mut Ctx) {
+        self.follow_health(ctx);
+        self.follow_stand_ins(ctx);
+        ctx.run_interval(TICK, Self::tick);
     }
 
-    fn stopped(&mut self, _: &mut Context<Self>) {
-        if let Some(term) = self.terms.current() {
-            term.end();
-        }
-        for channel in self.channels.values() {
-            channel.close();
-        }
+    fn stopped(&mut self, _: &mut Ctx) {
+        self.terms.end();
+        self.channels.values().for_each(|it| it.close());
     }
 }
 
 impl StreamHandler<RelayOpened> for Site {
-    fn handle(&mut self, opened: RelayOpened, context: &mut Context<Self>) {
-        self.open(opened, false, context);
+    fn handle(&mut self, opened: RelayOpened, ctx: &mut Ctx) {
+        self.open(opened, ctx);
     }
 }
 
 impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
-    fn handle(
-        &mut self,
-        message: (Arc<RelayChannel>, ConnectionEvent),
-        context: &mut Context<Self>,
-    ) {
-        let (channel, event) = message;
-        let is_current = self.is_current(&channel);
+    fn handle(&mut self, (channel, event): (Arc<RelayChannel>, ConnectionEvent), ctx: &mut Ctx) {
+        let peer = channel.peer;
+        let has_ended = matches!(event, ConnectionEvent::Ended);
         match event {
-            ConnectionEvent::Reported(report) if is_current => {
-                self.step(context, |site, _| {
-                    site.homes.receive_report(channel.peer, *report);
-                });
+            _ if self.channels.get(&peer) != Some(&channel) => {}
+            ConnectionEvent::Reported(report) => {
+                self.step(ctx, |site, _| site.homes.receive_report(peer, *report));
             }
-            ConnectionEvent::Detour(id, step) if is_current => {
+            ConnectionEvent::Election(name, voter, message) => self.step(ctx, |site, now| {
+                site.homes.receive(&name, voter, *message, now);
+            }),
+            ConnectionEvent::Detour(id, step) => {
                 let now = self.parts.clock.now();
-                if let Some(opened) =
-                    self.detours
-                        .receive(&channel, *id, step, &mut self.homes, now)
-                {
-                    self.open(opened, true, context);
+                let peers = &mut self.homes.peers;
+                if let Some(opened) = self.detours.receive(&channel, *id, step, peers, now) {
+                    self.open(opened, ctx);
                 }
             }
-            ConnectionEvent::Election(election) if is_current => {
-                let (name, run, message) = *election;
-                let address = channel.peer;
-                self.step(context, |site, now| {
-                    (site.homes).receive_election(&name, Voter { address, run }, message, now);
-                });
-            }
-            ConnectionEvent::Reported(_)
-            | ConnectionEvent::Detour(..)
-            | ConnectionEvent::Election(_) => {}
             ConnectionEvent::Ended => {
-                if is_current {
-                    self.channels.remove(&channel.peer);
-                    self.step(context, |site, now| {
-                        site.homes.peers.disconnect(channel.peer, now);
-                    });
-                }
-                // Closing the channel fails the commands that wait on it. The channel is closed
-                // only after the new `SiteView` is published, so that those commands see a
-                // `SiteView` without this connection.
-                channel.close();
+                self.channels.remove(&peer);
+                self.step(ctx, |site, now| site.homes.peers.disconnect(peer, now));
             }
+        }
+        // The commands that wait on the channel fail only now, so that they see the new `SiteView`.
+        if has_ended {
+            channel.close();
         }
     }
 
-    /// Keeps the actor running when a connection's stream ends. By default, actix would stop the
-    /// actor.
-    fn finished(&mut self, _: &mut Context<Self>) {}
+    /// Keeps the actor running when a connection's stream ends. By default, actix would stop it.
+    fn finished(&mut self, _: &mut Ctx) {}
 }
 
 impl Handler<Mail<BeginServing>> for Site {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<BeginServing>, context: &mut Context<Self>) {
-        let BeginServing { term } = mail.open();
-        self.step(context, |site, _| site.homes.begin_serving(term));
+    fn handle(&mut self, mail: Mail<BeginServing>, ctx: &mut Ctx) {
+        self.step(ctx, |site, _| site.homes.begin_serving(mail.open().term));
     }
 }
 
 impl Handler<Mail<Promote>> for Site {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<Promote>, context: &mut Context<Self>) {
-        let mut result = Ok(());
-        self.step(context, |site, now| result = site.homes.promote(now));
+    fn handle(&mut self, mail: Mail<Promote>, ctx: &mut Ctx) {
+        let result = self.step(ctx, |site, now| site.homes.promote(now));
         let _ = mail.open().reply.send(result);
     }
 }
@@ -308,27 +269,25 @@ impl Handler<Mail<Promote>> for Site {
 impl Handler<Mail<LeaveSite>> for Site {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<LeaveSite>, context: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<LeaveSite>, ctx: &mut Ctx) {
         let LeaveSite = mail.open();
-        self.step(context, |site, _| site.homes.stop());
+        self.step(ctx, |site, _| site.homes.stop());
     }
 }
 
 impl Handler<Mail<TakeOver>> for Site {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<TakeOver>, context: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<TakeOver>, ctx: &mut Ctx) {
         let TakeOver { site: lost, reply } = mail.open();
-        let mut result = Ok(());
-        self.step(context, |site, _| result = site.homes.take_over(&lost));
-        let _ = reply.send(result);
+        let _ = reply.send(self.step(ctx, |site, _| site.homes.take_over(&lost)));
     }
 }
 
 impl Handler<Mail<Halt>> for Site {
     type Result = ();
 
-    fn handle(&mut self, _: Mail<Halt>, context: &mut Context<Self>) {
-        context.stop();
+    fn handle(&mut self, _: Mail<Halt>, ctx: &mut Ctx) {
+        ctx.stop();
     }
 }

@@ -13,7 +13,7 @@ use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::Limits;
 use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::request::ClientRefusal;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, Unlabelled};
 use crate::security::Security;
 use crate::service::site::SiteHandle;
 use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
@@ -163,7 +163,7 @@ impl Worker {
             let now = self.shared.uptime.now();
             let delay = Duration::from_millis(self.shedder.borrow_mut().end_probe(now));
             let delays = &router.handle().metrics().queue_delay;
-            let delays = delays.with_label_values::<&str>(&[]);
+            let delays = delays.series();
             delays.observe(delay.as_secs_f64());
         }
     }

@@ -4,23 +4,32 @@
 //! A request has no timeout. The peer answers in bounded time, or else the link to the peer breaks.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::budget::Charge;
 use crate::core::id::Address;
-use crate::core::wire::relay::{Chunk, DetourId, DetourStep, RelayFrame, RelayId};
+use crate::core::wire::relay::{Chunk, MessageKind, RelayFrame, RelayId};
 
-/// A relayed request or response, reassembled from its chunks.
+/// A message from a peer, reassembled from its chunks.
 #[derive(Debug)]
 pub struct RelayMessage {
     /// The encoded message: a header, followed by the body.
     pub bytes: Bytes,
-    /// Counts the bytes against the node's memory budget for responses until the message is
-    /// dropped. `None` for a message that arrived in a single chunk.
-    pub(crate) _charge: Option<Charge>,
+    /// Counts the bytes against the budget for responses. `None` for a message of one chunk.
+    _charge: Option<Charge>,
+}
+
+impl RelayMessage {
+    pub(crate) fn new(bytes: Bytes, charge: Option<Charge>) -> Self {
+        Self {
+            bytes,
+            _charge: charge,
+        }
+    }
 }
 
 /// The reason why a request has no response.
@@ -32,10 +41,9 @@ pub enum RelayFailure {
     Unanswered,
 }
 
-/// A callback request, with the connection and the request ID for its response. A home (the node
-/// that runs a site's Redis commands) can delegate commands to an owner of the commands' keys. A
-/// callback is a request from that owner back to the home.
-pub(crate) type CallbackRequest = (Arc<RelayChannel>, RelayId, RelayMessage);
+/// A request of the owner that runs delegated commands, with the connection and the ID for the
+/// home's response.
+pub type CallbackRequest = (Arc<RelayChannel>, RelayId, RelayMessage);
 
 type RelayResult = Result<RelayMessage, RelayFailure>;
 
@@ -44,54 +52,67 @@ type RelayResult = Result<RelayMessage, RelayFailure>;
 struct Awaited {
     latest: RelayId,
     replies: BTreeMap<RelayId, oneshot::Sender<RelayResult>>,
-    /// For each request in progress that delegates commands to the peer, the channel to the task
-    /// that handles the peer's callbacks.
+    /// For each request that delegates commands, the task that answers the peer's callbacks.
     callbacks: BTreeMap<RelayId, mpsc::Sender<CallbackRequest>>,
     is_closed: bool,
 }
 
-/// Sends requests and responses for relayed Redis commands on one connection to a peer, and matches
-/// the peer's responses to their requests. The `Site` actor owns the connection.
+/// The sending side of one connection to a peer. Two values are equal only if they are the same.
 #[derive(Debug)]
 pub struct RelayChannel {
     /// The peer at the other end of the connection.
     pub peer: Address,
     outgoing: mpsc::Sender<RelayFrame>,
     urgent: Option<mpsc::UnboundedSender<RelayFrame>>,
+    /// The frames that wait for room in `outgoing`. This queue has no bound, but grows only until
+    /// the link to a frozen peer breaks.
+    posted: mpsc::UnboundedSender<(RelayFrame, Option<Charge>)>,
     awaited: Mutex<Awaited>,
-    /// Positions in the change history of this node's script cache. `scripts_at_start` is the
-    /// position when the connection opened, and `scripts_sent` is the position up to which the peer
-    /// has been sent the changes.
+    /// Positions in the change history of this node's script cache: when the connection opened, and
+    /// up to which the peer has been sent the changes.
     pub(crate) scripts_at_start: OnceLock<u64>,
     pub(crate) scripts_sent: tokio::sync::Mutex<u64>,
 }
 
-/// A guard for a request in progress. Dropping the guard stops waiting for the response and for
-/// callbacks.
+impl PartialEq for RelayChannel {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+/// A request in progress. Dropping it stops waiting for the response and for callbacks.
 pub(crate) struct Registration<'a>(&'a RelayChannel, pub(crate) RelayId);
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        let mut awaited = self.0.awaited();
+        let mut awaited = self.0.awaited.lock();
         awaited.replies.remove(&self.1);
         awaited.callbacks.remove(&self.1);
     }
 }
 
 impl RelayChannel {
-    pub(crate) fn new(
+    pub(crate) fn start(
         peer: Address,
         outgoing: mpsc::Sender<RelayFrame>,
         urgent: Option<mpsc::UnboundedSender<RelayFrame>>,
-    ) -> Self {
-        Self {
+    ) -> Arc<Self> {
+        let (posted, mut queue) = mpsc::unbounded_channel();
+        let link = outgoing.clone();
+        actix_rt::spawn(async move {
+            while let Some((frame, _charge)) = queue.recv().await
+                && link.send(frame).await.is_ok()
+            {}
+        });
+        Arc::new(Self {
             peer,
             outgoing,
             urgent,
+            posted,
             awaited: Mutex::default(),
             scripts_at_start: OnceLock::new(),
             scripts_sent: tokio::sync::Mutex::default(),
-        }
+        })
     }
 
     /// Queues frames for the peer. Returns false if the connection ends before all are queued.
@@ -104,69 +125,42 @@ impl RelayChannel {
         true
     }
 
+    /// Like [`RelayChannel::send`], for the chunks of one message.
+    pub(crate) async fn send_message(&self, kind: MessageKind, id: RelayId, bytes: Bytes) -> bool {
+        self.send(chunks(kind, id, bytes)).await
+    }
+
+    /// Queues a frame without waiting. Such frames keep their order, and `charge` lasts until the
+    /// link has taken the frame.
+    pub(crate) fn post(&self, frame: RelayFrame, charge: Option<Charge>) {
+        // The send fails only if the connection has ended.
+        let _ = self.posted.send((frame, charge));
+    }
+
     /// Sends a small frame ahead of the queued ones. A detour drops the frame, because only a direct
     /// link shows that two nodes get each other's pushes.
     pub(crate) fn send_urgent(&self, frame: RelayFrame) {
         if let Some(urgent) = &self.urgent {
-            // The send fails only if the connection has ended.
             let _ = urgent.send(frame);
         }
     }
 
-    /// Sends Redis commands for the peer to run, and waits for the response.
+    /// Sends a request, and waits for the response. If the request delegates commands, the peer may
+    /// send requests back meanwhile, which arrive on `callbacks`.
     ///
     /// # Errors
-    /// If the peer declines or abandons the commands, or the connection ends.
-    pub async fn relay(&self, request: Bytes) -> RelayResult {
-        self.call(|id| Chunk::split(id, request).map(RelayFrame::Request))
-            .await
-    }
-
-    /// Like [`RelayChannel::relay`], but for commands that this node, as their home, delegates to
-    /// an owner of the commands' keys. While the owner runs the commands, it may send requests
-    /// back. Those requests arrive on `callbacks`.
-    pub(crate) async fn delegate(
+    /// If the peer declines or abandons the request, or the connection ends.
+    pub async fn request(
         &self,
+        kind: MessageKind,
         request: Bytes,
-        callbacks: mpsc::Sender<CallbackRequest>,
+        callbacks: Option<mpsc::Sender<CallbackRequest>>,
     ) -> RelayResult {
         self.call(|id| {
-            self.awaited().callbacks.insert(id, callbacks);
-            Chunk::split(id, request).map(RelayFrame::Request)
+            (self.awaited.lock().callbacks).extend(callbacks.map(|it| (id, it)));
+            chunks(kind, id, request)
         })
         .await
-    }
-
-    /// Sends a request back to the peer that has delegated commands to this node, and waits for the
-    /// response. `delegation` is the ID of the peer's request.
-    pub(crate) async fn call_back(&self, delegation: RelayId, request: Bytes) -> RelayResult {
-        self.call(|id| {
-            Chunk::split(id, request).map(move |it| RelayFrame::Callback(delegation, it))
-        })
-        .await
-    }
-
-    /// Passes a callback to the task that waits for `delegation`. Declines the callback if the
-    /// callback's bytes were discarded (`message` is `None`), or if the delegation has ended.
-    pub(crate) fn receive_callback(
-        self: &Arc<Self>,
-        delegation: RelayId,
-        id: RelayId,
-        message: Option<RelayMessage>,
-    ) {
-        let receiver = self.awaited().callbacks.get(&delegation).cloned();
-        if receiver
-            .zip(message)
-            .is_none_or(|(it, message)| it.try_send((self.clone(), id, message)).is_err())
-        {
-            self.clone().decline(id);
-        }
-    }
-
-    /// Sends one message of a detour (a connection through a third node). A failure is not
-    /// reported, because the detour ends together with this connection.
-    pub(crate) async fn send_detour(&self, id: DetourId, step: DetourStep) {
-        self.send([RelayFrame::Detour(id.into(), step)]).await;
     }
 
     /// Asks the peer for its [`Holdings`](crate::core::wire::relay::Holdings).
@@ -174,15 +168,21 @@ impl RelayChannel {
         self.call(|id| [RelayFrame::Survey(id)]).await
     }
 
-    pub(crate) async fn respond(&self, id: RelayId, response: Bytes) {
-        self.send(Chunk::split(id, response).map(RelayFrame::Response))
-            .await;
+    pub(crate) async fn respond(&self, id: RelayId, response: Vec<u8>) {
+        (self.send_message(MessageKind::Response, id, response.into())).await;
     }
 
-    /// Tells the peer that its request `id` was declined and that none of the request's commands
-    /// has run. The frame is sent from a background task.
-    pub(crate) fn decline(self: Arc<Self>, id: RelayId) {
-        actix_rt::spawn(async move { self.send([RelayFrame::Busy(id)]).await });
+    /// Tells the peer that none of the commands of its request `id` has run.
+    pub(crate) fn decline(&self, id: RelayId) {
+        self.post(RelayFrame::Busy(id), None);
+    }
+
+    /// Passes a callback to the task that waits for `request`, or declines it if that has ended.
+    pub(crate) fn pass_callback(self: Arc<Self>, request: RelayId, id: RelayId, it: RelayMessage) {
+        let receiver = self.awaited.lock().callbacks.get(&request).cloned();
+        if receiver.is_none_or(|to| to.try_send((self.clone(), id, it)).is_err()) {
+            self.decline(id);
+        }
     }
 
     async fn call<F: IntoIterator<Item = RelayFrame>>(
@@ -198,7 +198,7 @@ impl RelayChannel {
     }
 
     pub(crate) fn register(&self, reply: oneshot::Sender<RelayResult>) -> Option<Registration<'_>> {
-        let mut awaited = Some(self.awaited()).filter(|it| !it.is_closed)?;
+        let mut awaited = Some(self.awaited.lock()).filter(|it| !it.is_closed)?;
         awaited.latest += 1;
         let id = awaited.latest;
         awaited.replies.insert(id, reply);
@@ -207,7 +207,7 @@ impl RelayChannel {
 
     /// Passes the result of a request to its caller.
     pub(crate) fn complete(&self, id: RelayId, result: RelayResult) {
-        let reply = self.awaited().replies.remove(&id);
+        let reply = self.awaited.lock().replies.remove(&id);
         if let Some(reply) = reply {
             let _ = reply.send(result);
         }
@@ -215,7 +215,7 @@ impl RelayChannel {
 
     /// Fails all waiting requests as [`RelayFailure::Unanswered`], and refuses further ones.
     pub(crate) fn close(&self) {
-        let mut awaited = self.awaited();
+        let mut awaited = self.awaited.lock();
         awaited.is_closed = true;
         awaited.replies.clear();
     }
@@ -227,8 +227,8 @@ impl RelayChannel {
     pub(crate) async fn ended(&self) {
         self.outgoing.closed().await;
     }
+}
 
-    fn awaited(&self) -> MutexGuard<'_, Awaited> {
-        self.awaited.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn chunks(kind: MessageKind, id: RelayId, message: Bytes) -> impl Iterator<Item = RelayFrame> {
+    Chunk::split(id, message).map(move |it| RelayFrame::Chunk(kind, it))
 }

@@ -16,10 +16,10 @@ use crate::core::Millis;
 use crate::core::clock::Clock;
 use crate::core::id::{Address, Zone};
 use crate::core::metadata::waiver::WriterCaps;
-use crate::core::redis::home::{Homes, NextHop, PromotionRefusal, TakeoverRefusal};
+use crate::core::redis::home::{Homes, PromotionRefusal, TakeoverRefusal};
 use crate::core::redis::serving::ServingOwners;
 use crate::core::wire::election::Term;
-use crate::core::wire::relay::{RelayId, WaiterMessage};
+use crate::core::wire::relay::{MessageKind, RelayId, WaiterMessage};
 
 /// Redis port → `Site`: this node has gathered its site's writes, and can take commands as the home.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub struct TakeOver {
 /// that permit is dropped.
 #[derive(Debug)]
 pub struct SiteView {
-    /// The state machine that chooses the homes: the nodes that run this node's Redis commands.
+    /// The state machine that elects the homes.
     pub homes: Homes,
     /// True if this node passes on the frames of two other nodes whose own link is broken.
     pub(crate) carries_detours: bool,
@@ -65,7 +65,7 @@ pub struct SiteView {
     /// This node's term as the home; `None` if it is not the home.
     pub term: Option<Arc<HomeTerm>>,
     /// The permit to run commands in `term`; `None` while the home takes no new commands.
-    pub(crate) permit: Option<HomePermit>,
+    pub permit: Option<HomePermit>,
 }
 
 impl SiteView {
@@ -77,17 +77,6 @@ impl SiteView {
             channels: BTreeMap::new(),
             term: None,
             permit: None,
-        }
-    }
-
-    /// Returns a permit to run a command of this site, if this node is the home and has its lease.
-    ///
-    /// # Errors
-    /// Where to send the command instead, if this node may not run it.
-    pub fn admit(&self, now: Millis) -> Result<HomePermit, NextHop> {
-        match self.homes.next_hop(now) {
-            NextHop::Here => self.permit.clone().ok_or(NextHop::Wait),
-            hop => Err(hop),
         }
     }
 }
@@ -105,15 +94,45 @@ pub struct SitePort {
     pub serving: SharedValue<Option<ServingOwners>>,
     /// The memory budget for incoming messages while they are reassembled from chunks.
     pub budget: ResponseBudget,
-    /// The size limit for a relayed request or response, in bytes.
-    pub relay_max_bytes: usize,
-    /// A response up to this size is accepted even beyond the budget, because dropping the response
-    /// would leave the outcome of the request's writes unknown.
-    pub assured_response_bytes: usize,
-    /// The size limit for a script from a peer, in bytes.
-    pub script_max_bytes: usize,
-    /// The size limit for a Pub/Sub message from a peer, in bytes.
-    pub publication_max_bytes: usize,
+    /// The size limits of these messages.
+    pub limits: MessageLimits,
+}
+
+/// The limits on the size of one kind of message, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct SizeLimit {
+    /// A message up to this size is accepted even beyond the budget.
+    pub assured: usize,
+    /// A larger message is discarded.
+    pub max: usize,
+}
+
+/// The limits on the size of the messages from peers, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct MessageLimits {
+    /// The limit for a relayed request or response.
+    pub relay: usize,
+    /// A response up to this size needs no room in the budget, because dropping the response would
+    /// leave the outcome of the request's writes unknown.
+    pub assured_response: usize,
+    /// The limit for a script.
+    pub script: usize,
+    /// The limit for a Pub/Sub message.
+    pub publication: usize,
+}
+
+impl MessageLimits {
+    /// Scripts and published messages need no room in the budget. Their memory stays bounded, because
+    /// a peer sends only one of each at a time.
+    pub(crate) fn of(self, kind: MessageKind) -> SizeLimit {
+        let (assured, max) = match kind {
+            MessageKind::Request | MessageKind::Callback(_) => (0, self.relay),
+            MessageKind::Response => (self.assured_response, self.relay),
+            MessageKind::Script => (self.script, self.script),
+            MessageKind::Publication => (self.publication, self.publication),
+        };
+        SizeLimit { assured, max }
+    }
 }
 
 impl SitePort {
@@ -141,9 +160,6 @@ pub enum SiteEvent {
     MessagePublished(Arc<RelayChannel>, RelayId, Bytes),
     /// A peer has sent a message about a blocked command, such as BLPOP.
     WaiterSignalled(Address, WaiterMessage),
-    /// A peer has reported the writes that its site made while it ran another site's commands in
-    /// that site's place. The flag is true if the peer belongs to this node's site.
-    StandInsShared(Clock, bool),
     /// A new home asks what this node has. The Redis port must respond with its holdings.
     Surveyed(Arc<RelayChannel>, RelayId),
     /// This node has been elected. The Redis port must gather the site's writes, and then send

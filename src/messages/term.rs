@@ -14,14 +14,11 @@ use super::relay_channel::RelayChannel;
 use crate::core::Millis;
 use crate::core::clock::Clock;
 use crate::core::id::{Address, Key};
-use crate::core::redis::confirmations::{
-    Confirmations, InDoubt, RosterAdvice, RosterFacts, ShardMask,
-};
+use crate::core::redis::confirmations::{Confirmations, InDoubt, RosterAdvice, RosterFacts};
 use crate::core::redis::home::TICK_MS;
 use crate::core::sharding::placement::key_hash;
 use crate::core::wire::election::{Term, Voter};
 use crate::core::wire::relay::{CopyRequest, RelayFrame};
-use crate::core::write::Dependencies;
 use crate::time::LeaseClock;
 
 /// The mark that stands for all keys.
@@ -79,10 +76,11 @@ impl HomeTerm {
         }
     }
 
-    /// Adopts the present roster and connections, and returns the advice for the next roster.
+    /// Adopts the present roster, lease and connections, and returns the advice for the next roster.
     pub(crate) fn review(
         &self,
         facts: RosterFacts,
+        lease_until: Millis,
         channels: &BTreeMap<Address, Arc<RelayChannel>>,
         now: Millis,
     ) -> RosterAdvice {
@@ -97,33 +95,18 @@ impl HomeTerm {
         while let Some((_, hashes)) = state.lingering.pop_front_if(|it| it.0 <= now) {
             self.unmark(&mut state, &hashes);
         }
-        self.advance(&mut state, now);
+        let overdue = now.saturating_sub(TICK_MS);
+        state.send(state.confirmations.requests_before(overdue));
+        self.lease_until.store(lease_until, Ordering::SeqCst);
+        self.advance(&mut state);
         advice
-    }
-
-    /// Repeats the requests that have had no answer for a tick.
-    pub(crate) fn repeat_requests(&self, now: Millis) {
-        let state = self.state.lock();
-        state.send(
-            state
-                .confirmations
-                .requests_before(now.saturating_sub(TICK_MS)),
-        );
-    }
-
-    /// Sets the end of the lease, and lets the replies leave that have waited only for the lease.
-    pub(crate) fn set_lease(&self, until: Millis, now: Millis) {
-        if self.lease_until.swap(until, Ordering::SeqCst) <= now {
-            self.advance(&mut self.state.lock(), now);
-        }
     }
 
     /// Records that `peer` has the writes of the request `id`.
     pub(crate) fn confirm(&self, peer: Voter, id: (Term, u64)) {
-        let now = self.clock.now();
         let mut state = self.state.lock();
-        state.confirmations.confirm(peer, id, now);
-        self.advance(&mut state, now);
+        state.confirmations.confirm(peer, id, self.clock.now());
+        self.advance(&mut state);
     }
 
     /// Ends the term. All waiting and later replies are in doubt.
@@ -135,12 +118,12 @@ impl HomeTerm {
         state.channels.clear();
     }
 
-    fn advance(&self, state: &mut TermState, now: Millis) {
-        let requests = state.confirmations.next_requests(now);
+    /// Sends the requests that are due, and lets the confirmed replies leave.
+    fn advance(&self, state: &mut TermState) {
+        let requests = state.confirmations.next_requests(self.clock.now());
         state.send(requests);
-        if self.has_lease_at(now) {
-            let confirmations = &state.confirmations;
-            let is_due = |it: &mut (Clock, _)| confirmations.covers(&it.0);
+        if self.has_lease() {
+            let is_due = |it: &mut (Clock, _)| state.confirmations.covers(&it.0);
             for (_, reply) in state.replies.extract_if(.., is_due) {
                 let _ = reply.send(());
             }
@@ -149,15 +132,12 @@ impl HomeTerm {
 
     fn unmark(&self, state: &mut TermState, hashes: &[u64]) {
         for hash in hashes {
-            if let Some(count) = state.marks.get_mut(hash) {
-                *count -= 1;
-                if *count == 0 {
-                    state.marks.remove(hash);
-                }
+            let count = state.marks.entry(*hash).and_modify(|it| *it -= 1);
+            if *count.or_default() == 0 {
+                state.marks.remove(hash);
             }
         }
-        self.has_marks
-            .store(!state.marks.is_empty(), Ordering::SeqCst);
+        (self.has_marks).store(!state.marks.is_empty(), Ordering::SeqCst);
     }
 }
 
@@ -165,43 +145,14 @@ impl HomeTerm {
 impl HomeTerm {
     /// True if no other node can be the home now.
     pub fn has_lease(&self) -> bool {
-        self.has_lease_at(self.clock.now())
+        self.clock.now() < self.lease_until.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn has_lease_at(&self, now: Millis) -> bool {
-        now < self.lease_until.load(Ordering::SeqCst)
-    }
-
-    /// Waits for the lease, and until the site's writes in `history` and `shards` are confirmed.
-    /// `began_at` is the time at which the commands began that have seen `history`.
+    /// Waits for the lease, and until the writes are confirmed that `writes` adds and returns.
     ///
     /// # Errors
-    /// If the term ends first, or if a serving owner of these shards has failed.
+    /// If `writes` fails, if the term ends first, or if one of the writes is given up.
     pub(crate) async fn await_confirmed(
-        &self,
-        history: Arc<Dependencies>,
-        shards: ShardMask,
-        began_at: Millis,
-    ) -> Result<(), InDoubt> {
-        let await_shown =
-            move |it: &mut Confirmations| it.await_shown(&history.clock, shards, began_at);
-        self.wait(await_shown).await
-    }
-
-    /// Like [`HomeTerm::await_confirmed`], for the writes of earlier terms that each node has.
-    pub(crate) async fn await_inherited(&self, holdings: &[(Voter, Clock)]) -> Result<(), InDoubt> {
-        let inherit = |confirmations: &mut Confirmations| {
-            let mut all = Clock::default();
-            for (holder, writes) in holdings {
-                confirmations.inherit(writes, *holder);
-                all.merge(writes);
-            }
-            Ok(all)
-        };
-        self.wait(inherit).await
-    }
-
-    async fn wait(
         &self,
         writes: impl FnOnce(&mut Confirmations) -> Result<Clock, InDoubt>,
     ) -> Result<(), InDoubt> {
@@ -211,10 +162,9 @@ impl HomeTerm {
                 return Err(InDoubt);
             }
             let writes = writes(&mut state.confirmations)?;
-            let now = self.clock.now();
-            let requests = state.confirmations.next_requests(now);
+            let requests = state.confirmations.next_requests(self.clock.now());
             state.send(requests);
-            if self.has_lease_at(now) && state.confirmations.covers(&writes) {
+            if self.has_lease() && state.confirmations.covers(&writes) {
                 return Ok(());
             }
             let (reply, confirmed) = oneshot::channel();
@@ -256,10 +206,8 @@ pub(crate) struct KeyMarks {
 
 impl KeyMarks {
     pub(crate) fn new(term: Arc<HomeTerm>) -> Self {
-        Self {
-            term,
-            hashes: Vec::new(),
-        }
+        let hashes = Vec::new();
+        Self { term, hashes }
     }
 
     /// Marks `keys` before they are written. An empty slice stands for all keys.

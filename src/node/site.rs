@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use super::{Node, turns};
 use crate::actors::site::{Site, SiteParts};
 use crate::config::Settings;
-use crate::core::redis::home::Homes;
+use crate::core::redis::home::{Homes, Scope};
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::relay::SiteMember;
 use crate::messages::causality::{AwaitWrites, ReadHealth};
@@ -37,7 +37,7 @@ pub(super) struct PendingSite {
     context: Context<Site>,
     depth: MailboxDepth,
     handle: SiteHandle,
-    has_global_keys: bool,
+    scopes: &'static [Scope],
 }
 
 impl PendingSite {
@@ -48,8 +48,7 @@ impl PendingSite {
             member(settings)?,
             settings.replication.link_break_ms,
         )
-        .with_queues(&settings.redis_home)
-        .with_global_site(settings.redis_global_site.clone());
+        .with_keys(&settings.redis_home, settings.redis_global_site.clone());
         let context = Context::<Site>::new();
         let depth = MailboxDepth::with_limit(settings.limits.mailbox_max);
         let handle = SiteHandle {
@@ -64,7 +63,11 @@ impl PendingSite {
             context,
             depth,
             handle,
-            has_global_keys: !settings.redis_global.is_empty(),
+            scopes: if settings.redis_global.is_empty() {
+                &[Scope::Site]
+            } else {
+                &Scope::ALL
+            },
         })
     }
 
@@ -87,7 +90,7 @@ impl PendingSite {
             port: port.join_site(router),
             clock: self.handle.clock,
             seed: node.seed,
-            has_global_keys: self.has_global_keys,
+            scopes: self.scopes,
             metrics: metrics.clone(),
         };
         let address = turns::start(

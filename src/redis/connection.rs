@@ -37,6 +37,7 @@ use super::resp::output::Output;
 use super::site::replies;
 use super::state::shutdown::{self, StopDelay};
 use crate::core::clock::Clock;
+use crate::metrics::Unlabelled;
 
 /// Once a client has read nothing for this long, its unsent replies may grow beyond the size limit
 /// of one request.
@@ -67,12 +68,7 @@ pub(super) async fn serve(
     closing: oneshot::Receiver<()>,
 ) {
     let address = arrival.address;
-    let open = executor
-        .store
-        .handle()
-        .metrics()
-        .redis_connections
-        .with_label_values::<&str>(&[]);
+    let open = executor.store.handle().metrics().redis_connections.series();
     open.inc();
     let mut connection = Connection {
         socket: Socket::new(&mut *stream, &executor.port.statistics),

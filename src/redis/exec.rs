@@ -53,7 +53,7 @@ use super::state::usage::Usage;
 use super::state::watches::Watches;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::roles::KeyHome;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, Unlabelled};
 use crate::redis::random;
 use crate::service::{Caller, NodeSession, Router, StepCause};
 
@@ -66,12 +66,9 @@ const ROOM_PAUSE: Duration = Duration::from_millis(2);
 
 /// Creates the Redis port's metric series, so that Prometheus sees their first increase.
 pub(crate) fn start_series(metrics: &Metrics, port: u16) {
-    metrics
-        .redis_port
-        .with_label_values::<&str>(&[])
-        .set(port.into());
-    metrics.redis_connections.with_label_values::<&str>(&[]);
-    metrics.redis_slow_commands.with_label_values::<&str>(&[]);
+    metrics.redis_port.series().set(port.into());
+    metrics.redis_connections.series();
+    metrics.redis_slow_commands.series();
     command_counters(metrics);
     for code in CommandError::CODES {
         metrics.redis_errors.with_label_values(&[code]);
@@ -246,10 +243,14 @@ impl Executor {
             messages: None,
             home: None,
             next_expiry: NextExpiry::None,
-            has_patient_sender: false,
             held: HeldReplies::default(),
             was_delayed: Rc::default(),
         }
+    }
+
+    /// Returns a context for the node's own work.
+    pub(crate) fn context_without_client(&self) -> Context<'_> {
+        self.new_context(ClientState::new(&self.port, ([0, 0, 0, 0], 0).into()))
     }
 
     /// Runs the first commands of `queue`, but does not remove them. If `transaction` is `Some`,

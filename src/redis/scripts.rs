@@ -14,7 +14,7 @@ use self::habits::Habits;
 use self::kills::ScriptKills;
 use super::lua::{Script, ScriptPool};
 use crate::config::SiteMemory;
-use crate::core::wire::relay::{Chunk, RelayFrame, ScriptUse, decode_head, encode_head};
+use crate::core::wire::relay::{MessageKind, RelayFrame, ScriptUse, decode_head, encode_head};
 use crate::service::site::RelayChannel;
 
 /// A node's script cache, its Lua pool, and what the node knows about running and earlier scripts.
@@ -94,9 +94,7 @@ impl Scripting {
                 ScriptChange::Added(script, usage) => {
                     let mut message = encode_head(&usage, script.source().len());
                     message.extend_from_slice(script.source());
-                    channel
-                        .send(Chunk::split(0, message.into()).map(RelayFrame::Script))
-                        .await
+                    (channel.send_message(MessageKind::Script, 0, message.into())).await
                 }
             };
             *sent = at;

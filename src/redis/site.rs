@@ -4,11 +4,11 @@
 //! | module | job |
 //! |---|---|
 //! | `dispatch` | runs a command here, or has its home run it |
-//! | `relay` | the search for the home, and the message to it |
+//! | `retries` | the waits between a command's attempts |
+//! | `relay` | the message to a home or an owner |
 //! | `replies` | the wait of a home's replies for its lease and for copies |
 //! | `accession` | the preparation of a new home |
 //! | `delegation` | the commands that a home passes on to an owner of their keys |
-//! | `delays` | the waits for a long transaction or script, and for the cooldown after it |
 //! | `hosting`, `threads` | the commands that peers relay, and the threads that run them |
 //! | `events` | the task that acts on the events of the `Site` actor |
 //! | `arrivals` | the published messages of other nodes |
@@ -17,7 +17,6 @@
 
 mod accession;
 mod arrivals;
-mod delays;
 mod delegation;
 pub(crate) mod dispatch;
 pub(crate) mod events;
@@ -25,6 +24,7 @@ mod gauges;
 mod hosting;
 mod relay;
 pub(crate) mod replies;
+mod retries;
 pub(crate) mod threads;
 pub(super) mod waiters;
 

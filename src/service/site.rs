@@ -1,5 +1,6 @@
 //! Lets any thread read the state that the `Site` actor publishes, and send messages to that actor.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -8,7 +9,7 @@ use tokio::time::timeout;
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::Millis;
-use crate::core::id::Zone;
+use crate::core::id::{Address, Zone};
 use crate::core::redis::home::{PromotionRefusal, TakeoverRefusal};
 use crate::core::wire::election::Term;
 use crate::core::wire::relay::Condition;
@@ -16,7 +17,9 @@ use crate::messages::mailbox::Edge;
 pub(crate) use crate::messages::relay_channel::{CallbackRequest, RelayChannel, RelayFailure};
 use crate::messages::shared_value::SharedValue;
 use crate::messages::site::{BeginServing, LeaveSite, Promote, TakeOver};
-pub(crate) use crate::messages::site::{RelayedCommands, SiteEvent, SitePort, SiteView};
+pub(crate) use crate::messages::site::{
+    MessageLimits, RelayedCommands, SiteEvent, SitePort, SiteView,
+};
 pub(crate) use crate::messages::term::{HomePermit, HomeTerm, KeyMarks};
 use crate::time::LeaseClock;
 
@@ -51,9 +54,13 @@ impl SiteHandle {
     /// Waits until `condition` holds. The condition is checked whenever the `Site` actor publishes
     /// its state, which it does at least once per tick.
     pub(crate) async fn until(&self, condition: impl Fn(&SiteView, Millis) -> bool) {
-        self.view
-            .wait_for(|view| condition(view, self.clock.now()))
-            .await;
+        let is_met = |view: &SiteView| condition(view, self.clock.now());
+        self.view.wait_for(is_met).await;
+    }
+
+    /// Returns the present connection to `peer`.
+    pub(crate) fn channel_to(&self, peer: Address) -> Option<Arc<RelayChannel>> {
+        self.view.get().channels.get(&peer).cloned()
     }
 
     /// Lets this node take commands as the home of `term`; see [`BeginServing`].
@@ -65,7 +72,7 @@ impl SiteHandle {
     pub(crate) async fn leave(&self) {
         self.leave_site.tell(LeaveSite);
         self.until(|view, _| {
-            view.homes.report().condition == Condition::Stopping && view.homes.has_left()
+            view.homes.report.condition == Condition::Stopping && view.homes.has_left()
         })
         .await;
     }
@@ -91,7 +98,7 @@ pub(crate) async fn take_over(
         if view.homes.taken_over().all(|it| it != lost) {
             return Err(TakeoverRefusal::WithinReach(lost.clone()).into());
         }
-        Ok(view.homes.report().member.site.clone())
+        Ok(view.homes.site().clone())
     })
 }
 
@@ -103,12 +110,12 @@ pub(crate) async fn promote(site: Option<&SiteHandle>) -> Result<Zone, ServiceEr
     result.await.or(Err(ServiceError::ActorStopped))??;
     let has_result = handle.until(|view, _| {
         let result = view.homes.promotion();
-        result.is_some_and(|it| it.is_err() || view.homes.report().home_term.is_some())
+        result.is_some_and(|it| it.is_err() || view.homes.report.home_term.is_some())
     });
     let _ = timeout(PROMOTION_TIME, has_result).await;
     handle.read(|view, _| {
         view.homes.promotion().unwrap_or(Ok(()))?;
-        view.homes.accession().ok_or(PromotionRefusal::Unfit)?;
+        view.homes.leadership().ok_or(PromotionRefusal::Unfit)?;
         Ok(view.homes.site().clone())
     })
 }

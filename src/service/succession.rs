@@ -63,7 +63,7 @@ impl Succession {
         let lag_max = LAG_MAX + Duration::from_millis(distance.round_trip_ms());
         loop {
             let began_at = Instant::now();
-            let written = self.site.read(|view, _| view.homes.health().last_written);
+            let written = self.site.read(|view, _| view.homes.health.last_written);
             if !self.await_writes(written).await || began_at.elapsed() <= lag_max {
                 return;
             }
@@ -113,8 +113,8 @@ impl Succession {
     }
 
     fn has_staying_peer(&self) -> bool {
-        self.site
-            .read(|view, _| view.homes.peers.has_staying_peer())
+        let peers = &self.site.view.get().homes.peers;
+        peers.linked().any(|it| peers.stays(it.0))
     }
 
     fn has_other_owner(&self) -> bool {

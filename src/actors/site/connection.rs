@@ -1,9 +1,8 @@
-//! Serves one connection to a peer: sends this node's status reports (`SiteReport`), and dispatches
-//! the peer's frames.
+//! Serves one connection to a peer: sends this node's reports, and dispatches the peer's frames.
 //!
 //! A response goes to the command that waits for it. Commands, scripts and published messages go to
 //! the Redis port, and confirmations of writes to this node's term. The `Site` actor gets only the
-//! reports, and the frames of elections and of detours (connections through a third node).
+//! reports, and the frames of elections and of detours.
 
 use std::sync::Arc;
 
@@ -12,93 +11,61 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::SiteParts;
 use super::assembly::Assembly;
-use crate::core::clock::Clock;
 use crate::core::id::Zone;
-use crate::core::id::writer::Generation;
 use crate::core::wire::election::{ElectionMessage, Term, Voter};
 use crate::core::wire::relay::{
-    Chunk, Condition, CopyRequest, DetourId, DetourStep, RelayFrame, SiteReport,
+    Chunk, Condition, CopyRequest, DetourId, DetourStep, MessageKind, RelayFrame, SiteReport,
 };
 use crate::messages::causality::AwaitWrites;
-use crate::messages::mailbox::Edge;
+use crate::messages::peers::RelayOpened;
 use crate::messages::relay_channel::{RelayChannel, RelayFailure};
 use crate::messages::shared_value::SharedValue;
-use crate::messages::site::{RelayedCommands, SiteEvent, SitePort, SiteView};
-use crate::time::LeaseClock;
+use crate::messages::site::{RelayedCommands, SiteEvent, SiteView};
 
 /// An event on one connection that the `Site` actor must handle.
 #[derive(Debug)]
 pub(super) enum ConnectionEvent {
     Reported(Box<SiteReport>),
-    Election(Box<(Zone, Generation, ElectionMessage)>),
+    Election(Zone, Voter, Box<ElectionMessage>),
     Detour(Box<DetourId>, DetourStep),
     Ended,
 }
+
+type Events = mpsc::UnboundedReceiver<(Arc<RelayChannel>, ConnectionEvent)>;
 
 /// The task that reads one connection's frames, reassembles its messages, and passes them on.
 pub(super) struct Connection {
     channel: Arc<RelayChannel>,
     actor: mpsc::UnboundedSender<(Arc<RelayChannel>, ConnectionEvent)>,
-    port: SitePort,
-    view: SharedValue<SiteView>,
-    clock: LeaseClock,
-    await_writes: Edge<AwaitWrites>,
+    parts: SiteParts,
     /// The peer's last report; `None` before its first.
     report: Option<Box<SiteReport>>,
-    /// The peer's writes as a stand-in, until its first report tells its site.
-    stand_ins: Clock,
     /// The peer's latest request to confirm writes, and the signal that this node has them.
     confirming: Option<((Term, u64), oneshot::Receiver<()>)>,
-    requests: Assembly,
-    responses: Assembly,
-    scripts: Assembly,
-    publications: Assembly,
+    messages: Assembly,
 }
 
 impl Connection {
-    /// Starts the connection's task, and returns the connection's events, which the `Site` actor
-    /// handles.
-    pub(super) fn start(
-        channel: Arc<RelayChannel>,
-        incoming: mpsc::UnboundedReceiver<RelayFrame>,
-        parts: &SiteParts,
-    ) -> mpsc::UnboundedReceiver<(Arc<RelayChannel>, ConnectionEvent)> {
+    /// Starts the connection's task, and returns its sending side and its events.
+    pub(super) fn start(opened: RelayOpened, parts: SiteParts) -> (Arc<RelayChannel>, Events) {
+        let channel = RelayChannel::start(opened.peer, opened.outgoing, opened.urgent);
         let (actor, events) = mpsc::unbounded_channel();
-        let port = &parts.port;
-        // Scripts and published messages are accepted even beyond the memory budget. Their memory
-        // stays bounded, because a peer sends only one script and one published message at a time.
-        let assured = |bytes| Assembly::new(&port.budget, bytes, bytes);
         let connection = Self {
-            channel,
+            channel: channel.clone(),
             actor,
-            port: port.clone(),
-            view: parts.view.clone(),
-            clock: parts.clock,
-            await_writes: parts.await_writes.clone(),
+            messages: Assembly::new(parts.port.budget.clone()),
+            parts,
             report: None,
-            stand_ins: Clock::default(),
             confirming: None,
-            requests: Assembly::new(&port.budget, 0, port.relay_max_bytes),
-            responses: Assembly::new(
-                &port.budget,
-                port.assured_response_bytes,
-                port.relay_max_bytes,
-            ),
-            scripts: assured(port.script_max_bytes),
-            publications: assured(port.publication_max_bytes),
         };
-        actix_rt::spawn(connection.run(incoming));
-        events
+        actix_rt::spawn(connection.run(opened.incoming));
+        (channel, events)
     }
 
     async fn run(mut self, mut incoming: mpsc::UnboundedReceiver<RelayFrame>) {
         // A separate task sends this node's reports, so that the loop below need not check after
         // each frame whether the report has changed.
-        let reports = actix_rt::spawn(send_reports(
-            self.channel.clone(),
-            self.view.clone(),
-            self.port.stand_ins.clone(),
-        ));
+        let reports = actix_rt::spawn(send_reports(self.channel.clone(), self.parts.view.clone()));
         let mut frames = Vec::new();
         loop {
             let applied = OptionFuture::from(self.confirming.as_mut().map(|it| &mut it.1));
@@ -114,125 +81,90 @@ impl Connection {
                         break;
                     }
                     frames.drain(..).for_each(|it| self.receive(it));
-                    self.requests.prune();
-                    self.responses.prune();
+                    self.messages.prune();
                 }
             }
         }
         reports.abort();
         if (self.report.as_ref()).is_some_and(|it| it.condition == Condition::Stopping) {
-            self.port.tell(SiteEvent::PeerStopped(self.channel.peer));
+            (self.parts.port).tell(SiteEvent::PeerStopped(self.channel.peer));
         }
         self.tell_actor(ConnectionEvent::Ended);
     }
 
     fn receive(&mut self, frame: RelayFrame) {
+        let port = &self.parts.port;
         let channel = &self.channel;
+        let address = channel.peer;
         match frame {
-            RelayFrame::Waiter(message) => self
-                .port
-                .tell(SiteEvent::WaiterSignalled(channel.peer, *message)),
-            RelayFrame::StandIns(writes) => {
-                self.stand_ins = *writes;
-                self.share_stand_ins();
-            }
-            RelayFrame::Detour(id, step) => self.tell_actor(ConnectionEvent::Detour(id, step)),
-            RelayFrame::Election(message) => self.tell_actor(ConnectionEvent::Election(message)),
             RelayFrame::Report(report) => {
                 if self.report.replace(report.clone()).is_none() {
                     let site = report.member.site.clone();
-                    self.port.tell(SiteEvent::PeerLinked(channel.clone(), site));
-                    self.share_stand_ins();
+                    port.tell(SiteEvent::PeerLinked(channel.clone(), site));
                 }
                 self.tell_actor(ConnectionEvent::Reported(report));
             }
+            RelayFrame::Election(site, run, message) => {
+                let voter = Voter { address, run };
+                self.tell_actor(ConnectionEvent::Election(site, voter, message));
+            }
             RelayFrame::Confirm(request) => self.begin_confirming(*request),
             RelayFrame::Confirmed(id) => {
-                if let Some((term, report)) =
-                    self.view.get().term.as_ref().zip(self.report.as_ref())
-                {
-                    let peer = Voter {
-                        address: channel.peer,
-                        run: report.run,
-                    };
-                    term.confirm(peer, id);
+                if let (Some(term), Some(report)) = (&self.parts.view.get().term, &self.report) {
+                    term.confirm(report.voter(address), id);
                 }
             }
-            RelayFrame::Survey(id) => self.port.tell(SiteEvent::Surveyed(channel.clone(), id)),
-            RelayFrame::Request(chunk) => self.receive_commands(chunk),
-            RelayFrame::Callback(delegation, chunk) => {
-                let id = chunk.id;
-                if let Some(message) = self.requests.add(chunk) {
-                    channel.receive_callback(delegation, id, message.ok());
-                }
-            }
-            RelayFrame::Response(chunk) => {
-                let id = chunk.id;
-                if let Some(message) = self.responses.add(chunk) {
-                    channel.complete(id, message.or(Err(RelayFailure::Unanswered)));
-                }
-            }
+            RelayFrame::Survey(id) => port.tell(SiteEvent::Surveyed(channel.clone(), id)),
+            RelayFrame::Chunk(kind, chunk) => self.receive_chunk(kind, chunk),
             RelayFrame::Busy(id) => channel.complete(id, Err(RelayFailure::NotTaken)),
             RelayFrame::Abandoned(id) => channel.complete(id, Err(RelayFailure::Unanswered)),
-            RelayFrame::Script(chunk) => {
-                if let Some(Ok(message)) = self.scripts.add(chunk) {
-                    self.port.tell(SiteEvent::ScriptShared(message));
-                }
-            }
-            RelayFrame::FlushScripts => self.port.tell(SiteEvent::ScriptsFlushed),
-            RelayFrame::Publication(chunk) => {
-                let id = chunk.id;
-                if let Some(message) = self.publications.add(chunk) {
-                    let bytes = message.map_or_default(|it| it.bytes);
-                    self.port
-                        .tell(SiteEvent::MessagePublished(channel.clone(), id, bytes));
-                }
-            }
+            RelayFrame::FlushScripts => port.tell(SiteEvent::ScriptsFlushed),
+            RelayFrame::Detour(id, step) => self.tell_actor(ConnectionEvent::Detour(id, step)),
+            RelayFrame::Waiter(message) => port.tell(SiteEvent::WaiterSignalled(address, *message)),
         }
     }
 
-    fn share_stand_ins(&mut self) {
-        if let Some(report) = &self.report {
-            let is_own = report.member.site == *self.view.get().homes.site();
-            let writes = std::mem::take(&mut self.stand_ins);
-            self.port.tell(SiteEvent::StandInsShared(writes, is_own));
-        }
-    }
-
-    fn begin_confirming(&mut self, request: CopyRequest) {
-        if self
-            .confirming
-            .as_ref()
-            .is_some_and(|it| it.0 == request.id)
-        {
-            return;
-        }
-        let (reply, applied) = oneshot::channel();
-        self.confirming = Some((request.id, applied));
-        self.await_writes.tell(AwaitWrites {
-            writes: request.writes,
-            holders: request.holders,
-            reply,
-        });
-    }
-
-    fn receive_commands(&mut self, chunk: Chunk) {
+    fn receive_chunk(&mut self, kind: MessageKind, chunk: Chunk) {
+        let port = &self.parts.port;
         let id = chunk.id;
-        let Some(message) = self.requests.add(chunk) else {
+        let Some(message) = self.messages.add(kind, chunk, port.limits.of(kind)) else {
             return;
         };
         let channel = self.channel.clone();
-        let received_at = self.clock.now();
-        match message {
-            Ok(message) if !self.view.get().homes.pauses.is_outdated(received_at) => {
-                self.port.tell(SiteEvent::CommandsRelayed(RelayedCommands {
+        let received_at = self.parts.clock.now();
+        let is_awake = || !self.parts.view.get().homes.pauses.is_outdated(received_at);
+        match (kind, message.ok()) {
+            (MessageKind::Request, Some(message)) if is_awake() => {
+                port.tell(SiteEvent::CommandsRelayed(RelayedCommands {
                     channel,
                     id,
                     message,
                     received_at,
                 }));
             }
-            _ => channel.decline(id),
+            (MessageKind::Callback(delegation), Some(it)) => {
+                channel.pass_callback(delegation, id, it);
+            }
+            (MessageKind::Request | MessageKind::Callback(_), _) => channel.decline(id),
+            (MessageKind::Response, it) => channel.complete(id, it.ok_or(RelayFailure::Unanswered)),
+            (MessageKind::Script, Some(message)) => port.tell(SiteEvent::ScriptShared(message)),
+            (MessageKind::Script, None) => {}
+            (MessageKind::Publication, message) => {
+                let bytes = message.map_or_default(|it| it.bytes);
+                port.tell(SiteEvent::MessagePublished(channel, id, bytes));
+            }
+        }
+    }
+
+    fn begin_confirming(&mut self, request: CopyRequest) {
+        if self.confirming.as_ref().map(|it| it.0) != Some(request.id) {
+            let (reply, applied) = oneshot::channel();
+            self.confirming = Some((request.id, applied));
+            self.parts.await_writes.tell(AwaitWrites {
+                writes: request.writes,
+                holders: request.holders,
+                reply,
+            });
         }
     }
 
@@ -242,31 +174,11 @@ impl Connection {
     }
 }
 
-/// Sends this node's writes as a stand-in and then its report, and each again when it has changed.
-async fn send_reports(
-    channel: Arc<RelayChannel>,
-    view: SharedValue<SiteView>,
-    stand_ins: SharedValue<Clock>,
-) {
-    let mut sent_writes = Clock::default();
-    let mut sent_report = None;
+/// Sends this node's report, and again whenever it has changed.
+async fn send_reports(channel: Arc<RelayChannel>, view: SharedValue<SiteView>) {
     loop {
-        let writes = stand_ins.get();
-        let report = view.get().homes.report().clone();
-        let frames = [
-            (*writes != sent_writes).then(|| RelayFrame::StandIns((*writes).clone().into())),
-            (sent_report.as_ref() != Some(&report))
-                .then(|| RelayFrame::Report(report.clone().into())),
-        ];
-        if !channel.send(frames.into_iter().flatten()).await {
-            return;
-        }
-        sent_writes.clone_from(&writes);
-        tokio::select! {
-            biased;
-            () = stand_ins.wait_for(|it| *it != sent_writes) => {}
-            () = view.wait_for(|it| *it.homes.report() != report) => {}
-        }
-        sent_report = Some(report);
+        let report = view.get().homes.report.clone();
+        (channel.send([RelayFrame::Report(report.clone().into())])).await;
+        view.wait_for(|it| it.homes.report != report).await;
     }
 }

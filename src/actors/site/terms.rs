@@ -18,71 +18,61 @@ use crate::messages::term::{HomePermit, HomeTerm};
 /// This node's present term, and the permits that it has issued.
 #[derive(Debug, Default)]
 pub(super) struct Terms {
-    current: Option<Arc<HomeTerm>>,
-    permit: Option<HomePermit>,
+    pub(super) current: Option<Arc<HomeTerm>>,
+    /// `None` while the node takes no new commands.
+    pub(super) permit: Option<HomePermit>,
     /// The number of permits that have not been dropped yet, including `permit`.
-    issued: usize,
+    pub(super) issued: usize,
 }
 
 impl Terms {
-    pub(super) fn current(&self) -> Option<&Arc<HomeTerm>> {
-        self.current.as_ref()
-    }
-
-    pub(super) fn permit(&self) -> Option<HomePermit> {
-        self.permit.clone()
-    }
-
-    /// True if no command holds a permit, and none can get one.
-    pub(super) fn is_idle(&self) -> bool {
-        self.issued == 0
-    }
-
-    pub(super) fn permit_returned(&mut self) {
-        self.issued -= 1;
-    }
-
-    /// Ends, begins or updates the term as `homes` says. For a new permit, returns a channel that
-    /// closes once all its clones are dropped. The caller must then call `permit_returned`.
+    /// Ends, begins or updates the term as `homes` says.
     pub(super) fn follow(
         &mut self,
         homes: &mut Homes,
         channels: &BTreeMap<Address, Arc<RelayChannel>>,
         parts: &SiteParts,
         now: Millis,
-    ) -> Option<oneshot::Receiver<!>> {
-        let number = homes.accession().map(|it| it.0);
-        if let Some(ended) = self.current.take_if(|it| Some(it.number) != number) {
-            ended.end();
-            self.permit = None;
+    ) {
+        if self.current.as_ref().map(|it| it.number) != homes.own_term() {
+            self.end();
         }
-        if parts.port.serving.get().as_ref().as_ref() != homes.serving_owners() {
-            parts.port.serving.set(homes.serving_owners().cloned());
+        let port = &parts.port;
+        if port.serving.get().as_ref().as_ref() != homes.serving_owners() {
+            port.serving.set(homes.serving_owners().cloned());
         }
-        let (number, facts) = number.zip(homes.roster_facts(now))?;
+        let Some((number, facts)) = homes.own_term().zip(homes.roster_facts(now)) else {
+            return;
+        };
         let term = self.current.get_or_insert_with(|| {
-            let lag_ms = homes.timing().lag_ms;
-            let confirmations = Confirmations::new(homes.own(), number, lag_ms, facts.clone(), now);
+            log::info!("elected as the home of the Redis port, in term {number}");
+            let lag_ms = homes.timing.lag_ms;
+            let confirmations = Confirmations::new(homes.own(), number, lag_ms, facts.clone());
             let term = Arc::new(HomeTerm::new(number, confirmations, parts.clock));
-            parts.port.tell(SiteEvent::TermBegan(term.clone()));
+            port.tell(SiteEvent::TermBegan(term.clone()));
             term
         });
-        let advice = term.review(facts, channels, now);
+        let advice = term.review(facts, homes.lease_until(), channels, now);
         if !advice.dropped.is_empty() {
-            parts
-                .port
-                .tell(SiteEvent::WritesDropped(advice.dropped.clone()));
+            port.tell(SiteEvent::WritesDropped(advice.dropped.clone()));
         }
         homes.advise(advice);
-        term.set_lease(homes.lease_until(), now);
-        if homes.report().home_term.is_none() {
-            self.permit = None;
-        } else if self.permit.is_none() {
-            let (permit, returned) = HomePermit::new(term.clone());
-            self.permit = Some(permit);
-            self.issued += 1;
-            return Some(returned);
-        }
-        None
+    }
+
+    /// Issues or withdraws the permit. For a new permit, returns a channel that closes once all its
+    /// clones are dropped. The caller must then decrement `issued`.
+    pub(super) fn issue_permit(&mut self, homes: &Homes) -> Option<oneshot::Receiver<!>> {
+        let is_serving = homes.report.home_term.is_some();
+        self.permit.take_if(|_| !is_serving);
+        let term = (self.current.as_ref()).filter(|_| is_serving && self.permit.is_none())?;
+        let (permit, returned) = HomePermit::new(term.clone());
+        self.permit = Some(permit);
+        self.issued += 1;
+        Some(returned)
+    }
+
+    pub(super) fn end(&mut self) {
+        self.permit = None;
+        self.current.take().inspect(|it| it.end());
     }
 }

@@ -75,6 +75,12 @@ pub struct RosterFacts {
     pub stable: Timestamp,
 }
 
+impl RosterFacts {
+    fn is_running(&self, node: Voter) -> bool {
+        self.prompt.contains_key(&node) || self.members.contains(&node)
+    }
+}
+
 /// The changes that follow from [`RosterFacts`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RosterAdvice {
@@ -87,7 +93,7 @@ pub struct RosterAdvice {
 }
 
 /// The progress of one writer's writes.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Progress {
     wanted: Timestamp,
     confirmed: Timestamp,
@@ -96,9 +102,10 @@ struct Progress {
 }
 
 /// A peer's way onto the roster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 enum Stage {
     /// The peer is asked, but replies do not wait for it.
+    #[default]
     Trailing,
     /// Replies wait for the peer, which may still lack earlier writes.
     Awaited,
@@ -107,7 +114,7 @@ enum Stage {
     Member,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct Peer {
     stage: Stage,
     has: Clock,
@@ -135,9 +142,9 @@ pub struct Confirmations {
 
 impl Confirmations {
     /// Returns the state at the beginning of the term of the home `own`. A member leaves the
-    /// roster if it confirms `lag_ms` later than the majority grants.
-    pub fn new(own: Voter, term: Term, lag_ms: Millis, facts: RosterFacts, now: Millis) -> Self {
-        let mut confirmations = Self {
+    /// roster if it confirms `lag_ms` later than the majority grants. [`Self::review`] must follow.
+    pub fn new(own: Voter, term: Term, lag_ms: Millis, facts: RosterFacts) -> Self {
+        Self {
             own,
             term,
             lag_ms,
@@ -147,10 +154,8 @@ impl Confirmations {
             served: BTreeSet::from([own]),
             stopping: BTreeSet::new(),
             failures: Vec::new(),
-            facts: facts.clone(),
-        };
-        confirmations.review(facts, now);
-        confirmations
+            facts,
+        }
     }
 
     /// Adds the writes of earlier terms that `holder` has.
@@ -178,11 +183,8 @@ impl Confirmations {
         }
         let mut shown = Clock::default();
         for (writer, timestamp) in history.iter() {
-            let holder = self
-                .served
-                .iter()
-                .copied()
-                .find(|it| is_run_of(writer, *it));
+            let mut served = self.served.iter().copied();
+            let holder = served.find(|it| is_run_of(writer, *it));
             if (holder.is_some() || self.is_outside_owner(writer))
                 && (self.is_resharded(writer.range) || shards.contains(writer.range.shard()))
                 && self.want(writer, timestamp, holder)
@@ -206,17 +208,16 @@ impl Confirmations {
 
     /// Returns the requests to send now, to the peers that have none in flight.
     pub fn next_requests(&mut self, now: Millis) -> Vec<(Address, CopyRequest)> {
-        let idle = self.peers.iter().filter(|(_, it)| it.asked.is_none());
-        let due: Vec<_> = idle
-            .filter_map(|(voter, peer)| Some((*voter, self.request_for(*voter, peer)?)))
-            .collect();
         let mut requests = Vec::new();
-        for (voter, mut request) in due {
-            self.requests_sent += 1;
-            request.id.1 = self.requests_sent;
-            requests.push((voter.address, request.clone()));
-            (self.peers.entry(voter)).and_modify(|it| it.asked = Some((request, now)));
+        let mut peers = std::mem::take(&mut self.peers);
+        for (voter, peer) in peers.iter_mut().filter(|it| it.1.asked.is_none()) {
+            if let Some(request) = self.request_for(*voter, peer) {
+                self.requests_sent += 1;
+                requests.push((voter.address, request.clone()));
+                peer.asked = Some((request, now));
+            }
         }
+        self.peers = peers;
         requests
     }
 
@@ -257,33 +258,23 @@ impl Confirmations {
             dropped: self.drop_lost_writes(),
             ..RosterAdvice::default()
         };
-        let lagging: Vec<Voter> = (self.peers.iter())
-            .filter(|(_, peer)| self.is_lagging(peer))
-            .map(|(voter, _)| *voter)
-            .collect();
-        for (voter, peer) in &mut self.peers {
-            match peer.stage {
-                Stage::Member if lagging.contains(voter) => {
-                    advice.lagging.insert(voter.address);
-                }
-                _ if lagging.contains(voter) => peer.stage = Stage::Trailing,
-                Stage::Ready => {
-                    advice.joining.insert(*voter);
-                }
-                Stage::Trailing | Stage::Awaited | Stage::Member => {}
+        let mut peers = std::mem::take(&mut self.peers);
+        for (voter, peer) in &mut peers {
+            match (peer.stage, self.is_lagging(peer)) {
+                (Stage::Member, true) => _ = advice.lagging.insert(voter.address),
+                (_, true) => peer.stage = Stage::Trailing,
+                (Stage::Ready, false) => _ = advice.joining.insert(*voter),
+                (Stage::Trailing | Stage::Awaited | Stage::Member, false) => {}
             }
         }
+        self.peers = peers;
         self.update_confirmed();
         advice
     }
 
     /// Raises the wanted writes of `writer`. Returns false if `timestamp` is already confirmed.
     fn want(&mut self, writer: Writer, timestamp: Timestamp, holder: Option<Voter>) -> bool {
-        let progress = self.writers.entry(writer).or_insert(Progress {
-            wanted: Timestamp::ZERO,
-            confirmed: Timestamp::ZERO,
-            holder,
-        });
+        let progress = self.writers.entry(writer).or_default();
         if timestamp > progress.wanted {
             progress.wanted = timestamp;
             progress.holder = holder;
@@ -328,7 +319,7 @@ impl Confirmations {
 
     fn request_for(&self, voter: Voter, peer: &Peer) -> Option<CopyRequest> {
         let mut request = CopyRequest {
-            id: (self.term, 0),
+            id: (self.term, self.requests_sent + 1),
             ..CopyRequest::default()
         };
         for (writer, progress) in &self.writers {
@@ -345,22 +336,15 @@ impl Confirmations {
     }
 
     fn review_peers(&mut self, now: Millis) {
-        let RosterFacts {
-            members,
-            applicants,
-            ..
-        } = &self.facts;
+        let members = &self.facts.members;
+        let applicants = &self.facts.applicants;
         // A member that has left starts again as an applicant, because writes were confirmed
         // without it.
         self.peers.retain(|voter, peer| {
             members.contains(voter) || applicants.contains(voter) && peer.stage != Stage::Member
         });
         for voter in members.union(applicants).filter(|it| **it != self.own) {
-            let peer = self.peers.entry(*voter).or_insert(Peer {
-                stage: Stage::Trailing,
-                has: Clock::default(),
-                asked: None,
-            });
+            let peer = self.peers.entry(*voter).or_default();
             if members.contains(voter) {
                 peer.stage = Stage::Member;
             }
@@ -380,14 +364,11 @@ impl Confirmations {
         self.stopping
             .extend(served.filter(|it| facts.stopping.contains(&it.address)));
         self.failures.retain(|it| now < it.0 + FAILURE_MEMORY_MS);
-        let has_ended = |it: &Voter| !facts.prompt.contains_key(it) && !facts.members.contains(it);
-        for owner in self.served.extract_if(.., has_ended) {
+        for owner in self.served.extract_if(.., |it| !facts.is_running(*it)) {
             if !self.stopping.remove(&owner) {
                 let range = facts.map.range_of(Member::new(owner.address));
-                let shard = range
-                    .filter(|_| !facts.is_resharding)
-                    .map(ShardRange::shard);
-                self.failures.push((now, shard));
+                let range = range.filter(|_| !facts.is_resharding);
+                self.failures.push((now, range.map(ShardRange::shard)));
             }
         }
     }
@@ -400,7 +381,7 @@ impl Confirmations {
         let count = writers.len();
         writers.retain(|writer, progress| {
             let has_holder = match progress.holder {
-                Some(it) => self.facts.prompt.contains_key(&it) || self.facts.members.contains(&it),
+                Some(holder) => self.facts.is_running(holder),
                 None => self.is_outside_owner(*writer),
             };
             if !has_holder && progress.holder.is_some() && progress.confirmed < progress.wanted {
@@ -414,13 +395,9 @@ impl Confirmations {
         if !dropped.is_empty() || writers.len() < count {
             for peer in self.peers.values_mut() {
                 peer.has.retain(|writer, _| writers.contains_key(writer));
-                let is_wanted = |(writer, timestamp): (Writer, Timestamp)| {
-                    writers
-                        .get(&writer)
-                        .is_some_and(|it| timestamp <= it.wanted)
-                };
-                peer.asked
-                    .take_if(|it| !it.0.writes.clock.iter().all(is_wanted));
+                let is_wanted =
+                    |(writer, at)| writers.get(&writer).is_some_and(|it| at <= it.wanted);
+                (peer.asked).take_if(|it| !it.0.writes.clock.iter().all(is_wanted));
             }
         }
         self.writers = writers;
@@ -434,7 +411,7 @@ impl Confirmations {
             let holders = request.writes.clock.iter();
             let holders = holders.filter_map(|(writer, _)| self.writers.get(&writer)?.holder);
             let heard = holders
-                .filter(|it| self.facts.members.contains(it) || self.facts.prompt.contains_key(it))
+                .filter(|it| self.facts.is_running(*it))
                 .map(|it| self.facts.prompt.get(&it).copied().unwrap_or(0));
             heard.fold(self.facts.majority_time, Ord::min) > since + self.lag_ms
         })

@@ -24,12 +24,12 @@ use std::collections::BTreeSet;
 
 use self::campaign::{Campaign, Tally};
 use self::contacts::Contacts;
-pub use self::leadership::{Accession, Leadership};
+pub use self::leadership::Leadership;
 use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::wire::election::{
-    ElectionMessage, PollKind, Roster, RosterRecord, Support, Term, Vote, Voter,
+    ElectionMessage, PollKind, Roster, RosterRecord, Support, Term, Version, Vote, Voter,
 };
 
 /// A site that has had no home for this long may choose one without its roster. A new home also
@@ -116,6 +116,7 @@ pub struct Election {
     record: RosterRecord,
     role: Role,
     contacts: Contacts,
+    site: Surroundings,
     /// The earliest time of this node's next campaign.
     stands_at: Millis,
     /// The last time at which this node let another candidate go first.
@@ -134,6 +135,7 @@ impl Election {
             record: RosterRecord::default(),
             role: Role::Follower,
             contacts: Contacts::new(own, timing, started_at),
+            site: Surroundings::default(),
             stands_at: started_at,
             yielded_at: None,
             promotion: None,
@@ -143,16 +145,14 @@ impl Election {
 
     /// Lets time pass, and returns the messages to send. A home renews its lease at each tick.
     /// `random` separates the candidates of a split vote.
-    pub fn tick(&mut self, site: &Surroundings, now: Millis, random: u64) -> Vec<Outgoing> {
-        self.notice_time(site, now);
-        if matches!(self.role, Role::Home(_)) {
-            self.lead(site, now);
-        } else if let Some(Promotion::Asking(until)) = self.promotion {
-            self.pursue_promotion(until, site, now);
-        } else {
-            self.campaign(site, now, random);
+    pub fn tick(&mut self, site: Surroundings, now: Millis, random: u64) -> Vec<Outgoing> {
+        self.begin_event(site, now);
+        match (&self.role, self.promotion) {
+            (Role::Home(_), _) => self.lead(),
+            (_, Some(Promotion::Asking(until))) => self.pursue_promotion(until),
+            _ => self.campaign(random),
         }
-        std::mem::take(&mut self.outbox)
+        self.end_event()
     }
 
     /// Processes a message from `peer`, and returns the messages to send.
@@ -160,57 +160,46 @@ impl Election {
         &mut self,
         peer: Voter,
         message: ElectionMessage,
-        site: &Surroundings,
+        site: Surroundings,
         now: Millis,
     ) -> Vec<Outgoing> {
-        self.notice_time(site, now);
-        self.contacts.hear(peer, now);
+        self.begin_event(site, now);
+        self.contacts.hear(peer);
         match message {
-            ElectionMessage::Renewal {
-                record,
-                sent_at,
-                clock,
-            } => self.answer_renewal(peer, record, sent_at, clock, now),
-            ElectionMessage::Grant { version, sent_at } => {
-                self.count_grant(peer, version, sent_at, site, now);
+            ElectionMessage::Renewal(record, clock, sent_at) => {
+                self.answer_renewal(peer, record, clock, sent_at);
             }
+            ElectionMessage::Grant(version, sent_at) => self.count_grant(peer, version, sent_at),
             ElectionMessage::Outdated(term, record) => self.adopt(term, record),
-            ElectionMessage::Poll {
-                term,
-                kind,
-                version,
-            } => self.answer_poll(peer, term, kind, version, site, now),
-            ElectionMessage::Vote(vote) => self.count_vote(peer, vote, site, now),
+            ElectionMessage::Poll(term, kind, version) => {
+                self.answer_poll(peer, term, kind, version);
+            }
+            ElectionMessage::Vote(vote) => self.count_vote(peer, vote),
             ElectionMessage::Invitation(record, clock) => {
-                self.accept_invitation(peer, record, clock, site, now);
+                self.accept_invitation(peer, record, clock);
             }
         }
-        std::mem::take(&mut self.outbox)
+        self.end_event()
     }
 
     /// Gives up the lease, and returns the invitation for `heir`. The caller must have ended its
     /// commands.
-    pub fn hand_over(&mut self, heir: Address, clock: Timestamp, now: Millis) -> Vec<Outgoing> {
-        if self.leadership().is_none() {
-            return Vec::new();
-        }
+    pub fn hand_over(&mut self, heir: Address, clock: Timestamp) -> Option<Outgoing> {
+        self.leadership()?;
         self.role = Role::Follower;
-        self.stands_at = now + self.contacts.timing.promise_ms;
+        self.stands_at = self.contacts.now + self.contacts.timing.promise_ms;
         let invitation = ElectionMessage::Invitation(self.record.clone(), clock);
-        vec![(Some(heir), invitation)]
+        Some((Some(heir), invitation))
     }
 
     /// Begins to make this node the home without an election, unless a node in reach hears a home.
     pub fn promote(&mut self, now: Millis) {
         if self.leadership().is_none() {
-            self.role = Role::Candidate(Campaign::trial());
+            self.role = Role::Candidate(Campaign::default());
             self.promotion = Some(Promotion::Asking(now + self.contacts.timing.poll_ms));
         }
     }
-}
 
-/// Methods that only read the state.
-impl Election {
     /// Returns the latest term that this node knows.
     pub fn term(&self) -> Term {
         self.term
@@ -229,28 +218,9 @@ impl Election {
         }
     }
 
-    /// Returns the time at which this node's lease ends, which is zero if it has none.
-    pub fn lease_until(&self, now: Millis) -> Millis {
-        let lease = |it: &Leadership| it.lease_until(&self.record, &self.contacts, now);
-        self.leadership().map_or(0, lease)
-    }
-
-    /// Returns the time of sending of the latest renewal that a majority has granted.
-    pub fn majority_time(&self, now: Millis) -> Option<Millis> {
-        self.leadership()?
-            .majority_time(&self.record, &self.contacts, now)
-    }
-
-    /// Returns the nodes that grant this home's renewals about as quickly as the majority does.
-    pub fn prompt_nodes(&self, now: Millis) -> BTreeSet<Voter> {
-        let prompt = |it: &Leadership| it.prompt_nodes(&self.record, &self.contacts, now);
-        self.leadership().map_or_default(prompt)
-    }
-
     /// True if this node is the home, or has lately granted a renewal.
-    pub fn hears_home(&self, now: Millis) -> bool {
-        let silence_ms = self.contacts.silence_ms(now);
-        silence_ms.is_some_and(|it| it < self.contacts.timing.promise_ms)
+    pub fn hears_home(&self) -> bool {
+        self.contacts.is_recent(self.contacts.silence_ms())
     }
 
     /// Returns the state of the latest order to promote this node; `None` if there was none, or if
@@ -258,22 +228,29 @@ impl Election {
     pub fn promotion(&self) -> Option<Promotion> {
         self.promotion
     }
+
+    fn begin_event(&mut self, site: Surroundings, now: Millis) {
+        let pause_ms = self.contacts.advance(now);
+        if site.hears_old_home {
+            self.contacts.hear_home(None, Timestamp::ZERO);
+        }
+        // After so long a pause, the next term must first catch up with the other sites.
+        if site.hears_old_home || pause_ms >= LAST_RESORT_MS {
+            self.role = Role::Follower;
+        }
+        self.site = site;
+    }
+
+    fn end_event(&mut self) -> Vec<Outgoing> {
+        if let Role::Home(leadership) = &mut self.role {
+            leadership.measure(&self.record, &self.contacts);
+        }
+        std::mem::take(&mut self.outbox)
+    }
 }
 
 /// The voter's side.
 impl Election {
-    fn notice_time(&mut self, site: &Surroundings, now: Millis) {
-        let pause_ms = self.contacts.notice_time(now);
-        if site.hears_old_home {
-            self.contacts.hear_home(None, Timestamp::ZERO, now);
-            self.role = Role::Follower;
-        }
-        // After so long a pause, the next term must first catch up with the other sites.
-        if pause_ms >= LAST_RESORT_MS {
-            self.role = Role::Follower;
-        }
-    }
-
     /// Adopts a peer's term and record where they are later. A later term ends this node's role.
     fn adopt(&mut self, term: Term, record: RosterRecord) {
         if term > self.term {
@@ -287,14 +264,7 @@ impl Election {
         }
     }
 
-    fn answer_renewal(
-        &mut self,
-        home: Voter,
-        record: RosterRecord,
-        sent_at: Millis,
-        clock: Timestamp,
-        now: Millis,
-    ) {
+    fn answer_renewal(&mut self, home: Voter, record: RosterRecord, clock: Timestamp, at: Millis) {
         let version = record.version();
         let is_current = match self.role {
             Role::Home(_) => (version, home) > (self.record.version(), self.contacts.own),
@@ -309,29 +279,19 @@ impl Election {
         // Two homes can share a term if they have lost each other. The record of the one that
         // stays replaces the other's.
         self.record = record;
-        self.contacts.hear_home(Some(home), clock, now);
-        self.stands_at = now + self.contacts.timing.promise_ms;
+        self.contacts.hear_home(Some(home), clock);
+        self.stands_at = self.contacts.now + self.contacts.timing.promise_ms;
         self.refuse_promotion(self.contacts.own.address);
-        let grant = ElectionMessage::Grant { version, sent_at };
+        let grant = ElectionMessage::Grant(version, at);
         self.outbox.push((Some(home.address), grant));
     }
 
-    fn answer_poll(
-        &mut self,
-        candidate: Voter,
-        term: Term,
-        kind: PollKind,
-        version: (Term, u64),
-        site: &Surroundings,
-        now: Millis,
-    ) {
-        let mut support = self.support(now);
-        if kind == PollKind::Invited(self.term) && support != Support::None {
-            support = support.max(Support::Free);
-        }
+    fn answer_poll(&mut self, candidate: Voter, term: Term, kind: PollKind, version: Version) {
+        let now = self.contacts.now;
+        let mut support = self.support(kind == PollKind::Invited(self.term));
         let may_vote = term > self.term || term == self.term && self.voted_for == Some(candidate);
         // A node on the roster is the better candidate, because it has all acknowledged writes.
-        let is_better = site.may_stand
+        let is_better = self.site.may_stand
             && self.record.lists(self.contacts.own)
             && !self.record.lists(candidate)
             && version == self.record.version()
@@ -341,12 +301,12 @@ impl Election {
         if last_home.is_some_and(|it| it.address == candidate.address && it != candidate) {
             self.stands_at = self.stands_at.min(now);
         }
-        if !may_vote || version < self.record.version() || is_better || site.hears_old_home {
+        if !may_vote || version < self.record.version() || is_better || self.site.hears_old_home {
             support = Support::None;
         }
         match kind {
             _ if support == Support::None => {}
-            PollKind::Trial => self.yield_to(candidate, now),
+            PollKind::Trial => self.yield_to(candidate),
             PollKind::Real | PollKind::Invited(_) => {
                 self.term = term;
                 self.voted_for = Some(candidate);
@@ -355,40 +315,41 @@ impl Election {
             }
         }
         let poll = (kind != PollKind::Trial).then_some(term);
-        let vote = ElectionMessage::Vote(self.vote(poll, support, now));
+        let vote = ElectionMessage::Vote(self.vote(poll, support));
         self.outbox.push((Some(candidate.address), vote));
     }
 
-    fn support(&self, now: Millis) -> Support {
+    /// Returns the most support that this node may give to a candidate. An invitation frees the
+    /// node of its promise to the home.
+    fn support(&self, is_invited: bool) -> Support {
         match self.role {
             Role::Home(_) => Support::None,
-            Role::Follower | Role::Candidate(_) => self.contacts.support(now),
+            _ if is_invited => self.contacts.support().max(Support::Free),
+            Role::Follower | Role::Candidate(_) => self.contacts.support(),
         }
     }
 
-    fn vote(&self, poll: Option<Term>, support: Support, now: Millis) -> Vote {
+    fn vote(&self, poll: Option<Term>, support: Support) -> Vote {
         Vote {
             poll,
             support,
             term: self.term,
             record: self.record.clone(),
-            silence_ms: self.contacts.silence_ms(now),
-            clock: self.contacts.home_clock(now),
+            silence_ms: self.contacts.silence_ms(),
+            clock: self.contacts.home_clock(),
         }
     }
 
     /// Lets another candidate go first, which avoids most split votes. It does so only now and
     /// then, because that candidate may be unable to win.
-    fn yield_to(&mut self, candidate: Voter, now: Millis) {
-        let timing = self.contacts.timing;
+    fn yield_to(&mut self, candidate: Voter) {
+        let Contacts { now, timing, .. } = self.contacts;
         let is_ahead = match &self.role {
             Role::Candidate(it) => it.poll.is_some() || self.contacts.own < candidate,
             Role::Follower | Role::Home(_) => false,
         };
-        let has_yielded = self
-            .yielded_at
-            .is_some_and(|it| now < it + 2 * timing.poll_ms);
-        if !is_ahead && !has_yielded && !matches!(self.promotion, Some(Promotion::Asking(_))) {
+        let yields_at = self.yielded_at.map_or(0, |it| it + 2 * timing.poll_ms);
+        if !is_ahead && now >= yields_at && !self.is_asking() {
             self.role = Role::Follower;
             self.stands_at = self.stands_at.max(now + timing.poll_ms / 4);
             self.yielded_at = Some(now);
@@ -398,194 +359,162 @@ impl Election {
 
 /// The candidate's side.
 impl Election {
-    fn campaign(&mut self, site: &Surroundings, now: Millis, random: u64) {
-        let timing = self.contacts.timing;
-        if !site.may_stand || site.hears_old_home {
+    fn campaign(&mut self, random: u64) {
+        let Contacts { now, timing, .. } = self.contacts;
+        if !self.site.may_stand || self.site.hears_old_home {
             self.role = Role::Follower;
-            return;
-        }
-        if let Role::Candidate(Campaign {
-            poll: Some((_, began_at)),
-            ..
-        }) = self.role
-        {
+        } else if let Some((_, began_at)) = self.real_poll() {
             if now >= began_at + timing.poll_ms {
                 self.role = Role::Follower;
                 self.stands_at = now + random % (timing.poll_ms / 2);
             }
         } else if now >= self.stands_at {
-            self.poll_trial(site, now);
-            self.count_votes(site, now);
+            self.poll_trial();
+            self.count_votes();
+        }
+    }
+
+    /// Returns the kind of this node's open poll, and when it began; `None` during a trial.
+    fn real_poll(&self) -> Option<(PollKind, Millis)> {
+        match &self.role {
+            Role::Candidate(campaign) => campaign.poll,
+            Role::Follower | Role::Home(_) => None,
         }
     }
 
     /// Returns the term for this node's next poll. Terms are not stored, so a node that is not on
     /// the roster starts from its clock, above any term that a witness may remember.
-    fn next_term(&self, site: &Surroundings) -> Term {
+    fn next_term(&self) -> Term {
         let is_listed = self.record.lists(self.contacts.own);
-        (self.term + 1).max(if is_listed { 0 } else { site.clock.ms() })
+        (self.term + 1).max(if is_listed { 0 } else { self.site.clock.ms() })
     }
 
-    fn poll_trial(&mut self, site: &Surroundings, now: Millis) {
+    fn poll_trial(&mut self) {
+        let Contacts { now, timing, .. } = self.contacts;
         match &mut self.role {
-            Role::Candidate(it) => {
-                it.forget_votes_before(now.saturating_sub(self.contacts.timing.poll_ms / 2));
-            }
-            Role::Follower | Role::Home(_) => self.role = Role::Candidate(Campaign::trial()),
+            Role::Candidate(it) => it.forget_votes_before(now.saturating_sub(timing.poll_ms / 2)),
+            Role::Follower | Role::Home(_) => self.role = Role::Candidate(Campaign::default()),
         }
-        self.send_poll(self.next_term(site), PollKind::Trial);
-    }
-
-    fn poll(&mut self, kind: PollKind, site: &Surroundings, now: Millis) {
-        self.term = self.next_term(site);
-        self.voted_for = Some(self.contacts.own);
-        self.role = Role::Candidate(Campaign::real(kind, now));
-        self.send_poll(self.term, kind);
-        self.count_votes(site, now);
-    }
-
-    fn send_poll(&mut self, term: Term, kind: PollKind) {
-        let version = self.record.version();
-        let poll = ElectionMessage::Poll {
-            term,
-            kind,
-            version,
-        };
+        let poll = ElectionMessage::Poll(self.next_term(), PollKind::Trial, self.record.version());
         self.outbox.push((None, poll));
     }
 
-    fn accept_invitation(
-        &mut self,
-        home: Voter,
-        record: RosterRecord,
-        clock: Timestamp,
-        site: &Surroundings,
-        now: Millis,
-    ) {
+    fn poll(&mut self, kind: PollKind) {
+        self.term = self.next_term();
+        self.voted_for = Some(self.contacts.own);
+        self.role = Role::Candidate(Campaign::real(kind, self.contacts.now));
+        let poll = ElectionMessage::Poll(self.term, kind, self.record.version());
+        self.outbox.push((None, poll));
+        self.count_votes();
+    }
+
+    fn accept_invitation(&mut self, home: Voter, record: RosterRecord, clock: Timestamp) {
         if record.term == self.term && self.leadership().is_none() {
             self.record = record;
-            self.contacts.hear_home(Some(home), clock, now);
-            self.poll(PollKind::Invited(self.term), site, now);
+            self.contacts.hear_home(Some(home), clock);
+            self.poll(PollKind::Invited(self.term));
         }
     }
 
-    fn count_vote(&mut self, voter: Voter, vote: Vote, site: &Surroundings, now: Millis) {
+    fn count_vote(&mut self, voter: Voter, vote: Vote) {
         if self.leadership().is_some() {
             return;
         }
-        if vote
-            .silence_ms
-            .is_some_and(|it| it < self.contacts.timing.promise_ms)
-        {
+        if self.contacts.is_recent(vote.silence_ms) {
             self.refuse_promotion(voter.address);
         }
         self.adopt(vote.term, vote.record.clone());
         if let Role::Candidate(campaign) = &mut self.role
             && vote.poll == campaign.poll.map(|_| self.term)
         {
-            campaign.record(voter, vote, now);
-            if !matches!(self.promotion, Some(Promotion::Asking(_))) {
-                self.count_votes(site, now);
+            campaign.record(voter, vote, self.contacts.now);
+            if !self.is_asking() {
+                self.count_votes();
             }
         }
     }
 
-    fn tally(&self, site: &Surroundings, now: Millis) -> Option<Tally> {
+    fn tally(&self) -> Option<Tally> {
         let Role::Candidate(campaign) = &self.role else {
             return None;
         };
-        let mut support = self.support(now);
-        if matches!(campaign.poll, Some((PollKind::Invited(_), _))) {
-            support = support.max(Support::Free);
-        }
-        let own = self.vote(None, support, now);
-        Some(campaign.tally(&own, &self.record, &self.contacts, site, now))
+        let is_invited = matches!(campaign.poll, Some((PollKind::Invited(_), _)));
+        let own = self.vote(None, self.support(is_invited));
+        Some(campaign.tally(&own, &self.contacts, &self.site))
     }
 
-    fn count_votes(&mut self, site: &Surroundings, now: Millis) {
-        let Some(tally) = self.tally(site, now).filter(Tally::is_won) else {
-            return;
-        };
-        if matches!(self.role, Role::Candidate(Campaign { poll: None, .. })) {
-            self.poll(PollKind::Real, site, now);
-        } else {
-            self.take_office(&tally, site, now);
+    fn count_votes(&mut self) {
+        match self.tally().filter(Tally::is_won) {
+            Some(tally) if self.real_poll().is_some() => self.take_office(&tally),
+            Some(_) => self.poll(PollKind::Real),
+            None => {}
         }
     }
 
-    fn pursue_promotion(&mut self, until: Millis, site: &Surroundings, now: Millis) {
-        if self.hears_home(now) {
+    fn pursue_promotion(&mut self, until: Millis) {
+        if self.hears_home() {
             return self.refuse_promotion(self.contacts.own.address);
         }
-        self.poll_trial(site, now);
-        if let Some(mut tally) = self.tally(site, now).filter(|_| now >= until) {
-            self.term = (self.term + 1).max(site.clock.ms());
+        self.poll_trial();
+        if let Some(mut tally) = self.tally().filter(|_| self.contacts.now >= until) {
+            self.term = (self.term + 1).max(self.site.clock.ms());
             self.voted_for = Some(self.contacts.own);
             tally.has_roster_majority = false;
-            self.take_office(&tally, site, now);
+            self.take_office(&tally);
         }
     }
 
     fn refuse_promotion(&mut self, witness: Address) {
-        if let Some(promotion @ Promotion::Asking(_)) = &mut self.promotion {
-            *promotion = Promotion::Refused(witness);
+        if self.is_asking() {
+            self.promotion = Some(Promotion::Refused(witness));
         }
+    }
+
+    fn is_asking(&self) -> bool {
+        matches!(self.promotion, Some(Promotion::Asking(_)))
     }
 }
 
 /// The home's side.
 impl Election {
-    fn take_office(&mut self, tally: &Tally, site: &Surroundings, now: Millis) {
+    fn take_office(&mut self, tally: &Tally) {
         self.record.term = self.term;
         self.record.number = 0;
         if !tally.has_roster_majority {
             // Only the new home is on the roster, because it alone will have all its electors'
             // writes. The lease needs the electors until they have heard of that roster. They
             // could otherwise elect another home by the old one.
-            self.record.roster = Roster::default();
-            self.record.roster.members.insert(self.contacts.own);
-            self.record.former = Roster::default();
-            self.record.former.members.clone_from(&tally.electors);
-            let has_voted = |node: &Address| tally.electors.iter().any(|it| it.address == *node);
-            self.record.absent.clone_from(&site.nodes);
-            self.record.absent.retain(|it| !has_voted(it));
+            self.record.roster = Roster::of([self.contacts.own].into());
+            self.record.former = Roster::of(tally.electors.clone());
+            let electors = tally.electors.iter().map(|it| it.address).collect();
+            self.record.absent = &self.site.nodes - &electors;
         }
         self.promotion = None;
-        self.role = Role::Home(Leadership::new(tally, &self.record, &self.contacts, now));
-        self.lead(site, now);
+        self.role = Role::Home(Leadership::new(tally, &self.record, &self.contacts));
+        self.lead();
     }
 
-    fn lead(&mut self, site: &Surroundings, now: Millis) {
-        let Role::Home(leadership) = &mut self.role else {
-            return;
-        };
-        if !leadership.review(&mut self.record, &self.contacts, site, now) {
-            self.role = Role::Follower;
-            return;
-        }
-        self.contacts.hear_home(None, site.clock, now);
-        let renewal = ElectionMessage::Renewal {
-            record: self.record.clone(),
-            sent_at: now,
-            clock: site.clock,
-        };
-        self.outbox.push((None, renewal));
-    }
-
-    fn count_grant(
-        &mut self,
-        voter: Voter,
-        version: (Term, u64),
-        sent_at: Millis,
-        site: &Surroundings,
-        now: Millis,
-    ) {
+    fn lead(&mut self) {
         if let Role::Home(leadership) = &mut self.role
-            && version.0 == self.term
+            && leadership.review(&mut self.record, &self.contacts, &self.site)
         {
-            leadership.record_grant(voter, version.1, sent_at);
-            if leadership.has_settled_change(&self.record, &self.contacts, now) {
-                self.lead(site, now);
+            let clock = self.site.clock;
+            self.contacts.hear_home(None, clock);
+            let renewal = ElectionMessage::Renewal(self.record.clone(), clock, self.contacts.now);
+            self.outbox.push((None, renewal));
+        } else {
+            self.role = Role::Follower;
+        }
+    }
+
+    fn count_grant(&mut self, voter: Voter, (term, number): Version, sent_at: Millis) {
+        if let Role::Home(leadership) = &mut self.role
+            && term == self.term
+        {
+            leadership.record_grant(voter, number, sent_at);
+            let is_changing = self.record.roster != self.record.former;
+            if is_changing && leadership.is_granted(&self.record, &self.contacts) {
+                self.lead();
             }
         }
     }

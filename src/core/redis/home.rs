@@ -7,22 +7,20 @@
 //! A site's home also runs the commands for the keys that are assigned to its site, such as queues
 //! and global keys. It *stands in* for an unreachable site by serving that site's keys too.
 //!
-//! Start with [`Homes::next_hop`]. The module `office` has the duties of a home, `peers` keeps the
-//! reports, `health` and `pauses` watch the node itself, `detour_search` opens detours, and `queues`
-//! has the rules for assigned keys.
+//! Start with [`Homes::place`]. The module `office` has the duties of a home, `peers` keeps the
+//! reports, `pauses` watches the process, `detour_search` opens detours, and `queues` has the rules
+//! for assigned keys.
 
 mod detour_search;
-mod health;
 mod office;
 mod pauses;
 mod peers;
 mod queues;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use self::detour_search::{CARRIER_AGE_MS, DetourAttempt, DetourPeer, DetourSearch};
-use self::health::HealthTracker;
+pub use self::detour_search::{CARRIER_AGE_MS, Carrier, DetourSearch};
 use self::office::Office;
 pub use self::office::PromotionRefusal;
 pub use self::pauses::Pauses;
@@ -30,28 +28,41 @@ pub use self::peers::SitePeers;
 pub use self::queues::TakeoverRefusal;
 use super::election::{Election, Outgoing, Surroundings, Timing};
 use crate::core::Millis;
+use crate::core::clock::Clock;
 pub use crate::core::id::Scope;
-use crate::core::id::writer::Generation;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::ReplicaHealth;
+use crate::core::roles::{Assignments, KeyHome};
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::election::{ElectionMessage, RosterRecord, Term, Voter};
-use crate::core::wire::relay::{Condition, QueueReport, SiteMember, SiteReport};
+use crate::core::wire::relay::{Condition, SiteMember, SiteReport};
 
 /// The interval of [`Homes::tick`], and so of a home's renewals.
 pub const TICK_MS: Millis = 100;
 
+/// A disk counts as slow once a checkpoint (a write to the log) has taken this long.
+const SLOW_DISK_MS: Millis = 1_000;
+
+/// A disk still counts as slow for this long after the last slow checkpoint. A checkpoint waits for
+/// a background fsync only after that fsync has run for 2 s. Without this delay, a slow disk would
+/// therefore seem to recover whenever a new fsync starts.
+const SLOW_DISK_HOLD_MS: Millis = 3_000;
+
 /// Where a Redis command must run, or why it cannot run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NextHop {
+pub enum Place {
     /// The command runs here, because this node is the home.
     Here,
-    /// The command goes to this peer.
-    To(Address),
+    /// The command goes to the home of this node's site.
+    Home(Address),
+    /// This home passes the command to the home of the site that serves the command's keys.
+    OtherSite(Address),
     /// No home is ready. The command waits.
     Wait,
     /// The command concerns a job queue of an unreachable site, so no node may run it.
     OutOfReach,
+    /// The command has a global key, but the settings give such keys to none of the sites.
+    NoGlobalSite,
     /// This node runs the previous release, and may act as a home for the command's keys.
     OldPeer(Address),
 }
@@ -59,15 +70,22 @@ pub enum NextHop {
 /// One node's knowledge of the homes of all sites.
 #[derive(Debug, Clone)]
 pub struct Homes {
-    report: SiteReport,
-    timing: Timing,
+    /// The report that this node sends to its peers.
+    pub report: SiteReport,
+    /// The times of the elections.
+    pub timing: Timing,
     /// The other members, and their reports.
     pub peers: SitePeers,
     /// The pauses of this process.
     pub pauses: Pauses,
-    health: ReplicaHealth,
-    disk: HealthTracker,
-    /// The election of each site of which this node has heard. It is empty before the start.
+    /// The state of the replica, as of the last call of [`Homes::observe`].
+    pub health: ReplicaHealth,
+    /// The writes that other sites have made as stand-ins. This site's decisions on its assigned
+    /// keys must see them.
+    pub foreign_stand_ins: Clock,
+    /// The disk counts as slow before this time.
+    slow_until: Millis,
+    /// The election of each site of which this node has heard.
     elections: BTreeMap<Zone, Election>,
     /// The time of the first [observation](Self::observe).
     started_at: Option<Millis>,
@@ -77,6 +95,7 @@ pub struct Homes {
     home_seen_at: Option<Millis>,
     /// The time of the start or the pause since which this node has not heard the other sites.
     awaits_sites_since: Option<Millis>,
+    assignments: Assignments,
     /// The site that the settings name for the global keys.
     global_site: Option<Zone>,
     /// The election messages to send, each with the site that it concerns.
@@ -90,24 +109,18 @@ impl Homes {
     pub fn new(own: Address, member: SiteMember, link_break_ms: Millis) -> Self {
         Self {
             peers: SitePeers::new(own, member.site.clone()),
-            report: SiteReport {
-                member,
-                run: Generation::UNKNOWN,
-                condition: Condition::Starting,
-                home_term: None,
-                steady: BTreeSet::new(),
-                has_long_span: false,
-                queues: QueueReport::default(),
-            },
+            report: SiteReport::starting(member),
             timing: Timing::new(link_break_ms),
             pauses: Pauses::new(link_break_ms),
             health: ReplicaHealth::default(),
-            disk: HealthTracker::default(),
+            foreign_stand_ins: Clock::default(),
+            slow_until: 0,
             elections: BTreeMap::new(),
             started_at: None,
             office: None,
             home_seen_at: None,
             awaits_sites_since: None,
+            assignments: Assignments::default(),
             global_site: None,
             outbox: Vec::new(),
         }
@@ -120,12 +133,17 @@ impl Homes {
             self.awaits_sites_since = Some(now);
             self.report.run = health.generation;
             self.pauses.tick(now);
-            let election = Election::new(self.own(), self.timing, now);
-            self.elections.insert(self.site().clone(), election);
+            self.elect(&self.site().clone(), |_, _| None);
         }
-        if self.report.condition != Condition::Stopping {
-            self.report.condition = self.disk.observe(&health, now);
+        if health.disk_wait_ms >= SLOW_DISK_MS || health.is_disk_full {
+            self.slow_until = now + SLOW_DISK_HOLD_MS;
         }
+        self.report.condition = match self.report.condition {
+            Condition::Stopping => Condition::Stopping,
+            _ if !health.is_serving => Condition::Starting,
+            _ if now < self.slow_until => Condition::SlowDisk,
+            _ => Condition::Healthy,
+        };
         self.report.steady = &health.steady & &self.peers.site_nodes();
         self.report.has_long_span = health.is_in_long_span || health.is_cooling;
         self.health = health;
@@ -145,7 +163,7 @@ impl Homes {
     pub fn end_step(&mut self, now: Millis) -> Vec<(Zone, Outgoing)> {
         self.review_office(now);
         self.review_assigned_keys(now);
-        if matches!(self.next_hop(now), NextHop::Here | NextHop::To(_)) {
+        if matches!(self.place_in_site(now), Place::Here | Place::Home(_)) {
             self.home_seen_at = Some(now);
         }
         std::mem::take(&mut self.outbox)
@@ -153,35 +171,19 @@ impl Homes {
 
     /// Lets time pass in all elections. Call it every [`TICK_MS`].
     pub fn tick(&mut self, now: Millis, random: u64) {
-        if self.started_at.is_none() {
-            return;
+        if self.started_at.is_some() {
+            self.pauses.tick(now);
         }
-        self.pauses.tick(now);
-        let sites: Vec<Zone> = self.elections.keys().cloned().collect();
-        for site in sites {
+        for site in self.elections.keys().cloned().collect::<Vec<_>>() {
             self.elect(&site, |election, facts| election.tick(facts, now, random));
         }
     }
 
     /// Processes a message from `peer` about the home of `site`.
-    pub fn receive_election(
-        &mut self,
-        site: &Zone,
-        peer: Voter,
-        message: ElectionMessage,
-        now: Millis,
-    ) {
-        if self.peers.is_member(peer.address) {
-            self.elect(site, |election, facts| {
-                election.receive(peer, message, facts, now)
-            });
+    pub fn receive(&mut self, site: &Zone, peer: Voter, message: ElectionMessage, now: Millis) {
+        if self.peers.members.contains(&peer.address) {
+            self.elect(site, |it, facts| it.receive(peer, message, facts, now));
         }
-    }
-
-    /// Records a report from the present connection to `peer`.
-    pub fn receive_report(&mut self, peer: Address, report: SiteReport) {
-        self.merge_takeovers(&report);
-        self.peers.receive(peer, report);
     }
 
     /// Marks the node as stopping. It then leaves the roster, and hands over if it is the home.
@@ -190,77 +192,89 @@ impl Homes {
     }
 
     /// Passes an event to the election of `site`, and queues the resulting messages.
-    fn elect(
+    fn elect<M: IntoIterator<Item = Outgoing>>(
         &mut self,
         site: &Zone,
-        event: impl FnOnce(&mut Election, &Surroundings) -> Vec<Outgoing>,
+        event: impl FnOnce(&mut Election, Surroundings) -> M,
     ) {
         let Some(started_at) = self.started_at else {
             return;
         };
-        let facts = self.surroundings(site);
-        let witness = Election::new(self.own(), self.timing, started_at);
-        let election = self.elections.entry(site.clone()).or_insert(witness);
-        let messages = event(election, &facts).into_iter();
+        let mut facts = Surroundings::default();
+        if site == self.site() {
+            facts = self.surroundings();
+        }
+        facts.hears_old_home = self.peers.old_node_of(site).is_some();
+        let first = Election::new(self.own(), self.timing, started_at);
+        let election = self.elections.entry(site.clone()).or_insert(first);
+        let messages = event(election, facts).into_iter();
         self.outbox.extend(messages.map(|it| (site.clone(), it)));
-    }
-
-    fn surroundings(&self, site: &Zone) -> Surroundings {
-        if site != self.site() {
-            return Surroundings {
-                hears_old_home: self.peers.old_node_of(site).is_some(),
-                ..Surroundings::default()
-            };
-        }
-        let advice = self.office.as_ref().map(|it| &it.advice);
-        Surroundings {
-            nodes: self.peers.site_nodes(),
-            cluster_size: self.peers.cluster_size(),
-            may_stand: self.health.is_serving && self.report.condition != Condition::Stopping,
-            hears_old_home: self.peers.old_node_of(site).is_some(),
-            clock: self.health.clock,
-            leaving: &self.peers.stopping() | &advice.map_or_default(|it| it.lagging.clone()),
-            joining: advice.map_or_default(|it| it.joining.clone()),
-        }
     }
 }
 
 /// Methods that only read the state.
 impl Homes {
-    /// Returns where a command of this site must run.
-    pub fn next_hop(&self, now: Millis) -> NextHop {
-        match &self.office {
-            _ if self.pauses.is_outdated(now) => NextHop::Wait,
-            Some(office) if self.report.home_term.is_some() && now < office.lease_until => {
-                NextHop::Here
+    /// Returns where a command with these `keys` must run. A *decision* is a command that no two
+    /// sites may run unaware of each other, such as a pop.
+    ///
+    /// A command for another site's keys first passes the home of its own site. It thus depends on
+    /// all writes of that site, and the whole site afterwards sees the writes that its reply shows.
+    pub fn place(&self, keys: KeyHome, is_decision: bool, now: Millis) -> Place {
+        let place = self.place_in_site(now);
+        let site = match self.site_of(keys) {
+            _ if keys == KeyHome::Site => return place,
+            None => return Place::NoGlobalSite,
+            Some(site) => site,
+        };
+        let old_peer = match keys {
+            KeyHome::Global => self.peers.old_outsider(),
+            _ => self.peers.old_node_of(site),
+        };
+        let must_wait = is_decision && self.awaits_sites();
+        let is_barred = is_decision && self.is_out_of_reach(keys, now);
+        match old_peer {
+            _ if is_barred && must_wait => Place::Wait,
+            _ if is_barred => Place::OutOfReach,
+            Some(peer) if is_decision => Place::OldPeer(peer),
+            _ if place != Place::Here => place,
+            _ if site != self.site() && self.peers.reaches(site, now) => {
+                // A site's last node serves until it exits, but too briefly to answer from afar.
+                let home = self.peers.home_of(site).filter(|it| self.peers.stays(*it));
+                home.map_or(Place::Wait, Place::OtherSite)
             }
-            Some(_) => NextHop::Wait,
-            None => match self.old_peer() {
-                Some(peer) => NextHop::OldPeer(peer),
-                None => (self.peers.home_of(self.site())).map_or(NextHop::Wait, NextHop::To),
-            },
+            _ if must_wait => Place::Wait,
+            _ => Place::Here,
+        }
+    }
+
+    fn place_in_site(&self, now: Millis) -> Place {
+        match &self.office {
+            _ if self.pauses.is_outdated(now) => Place::Wait,
+            Some(_) if self.report.home_term.is_some() && now < self.lease_until() => Place::Here,
+            Some(_) => Place::Wait,
+            None if let Some(peer) = self.old_peer() => Place::OldPeer(peer),
+            None => (self.peers.home_of(self.site())).map_or(Place::Wait, Place::Home),
         }
     }
 
     /// Returns the node that takes the commands of `site`, if this node knows one.
     pub fn home_of(&self, site: &Zone) -> Option<Address> {
         if site == self.site() && self.office.is_some() {
-            self.report.home_term.map(|_| self.own().address)
+            self.report.home_term.map(|_| self.peers.own)
         } else {
             self.peers.home_of(site)
         }
     }
 
-    /// Returns the home that serves the keys of `scope`, if this node knows one.
+    /// Returns the home that serves the keys of `scope`, if this node knows one. This site stands
+    /// in while that of the global keys is out of reach.
     pub fn home(&self, scope: Scope) -> Option<Address> {
-        match scope {
-            Scope::Site => self.home_of(self.site()),
-            // This site stands in while the other is out of reach.
-            Scope::Global => match self.global_site()? {
-                site if self.peers.has_link_to(site) => self.home_of(site),
-                _ => self.home_of(self.site()),
-            },
-        }
+        let site = match scope {
+            Scope::Site => self.site(),
+            Scope::Global => self.site_of(KeyHome::Global)?,
+        };
+        let linked = Some(site).filter(|it| self.peers.has_link_to(it));
+        self.home_of(linked.unwrap_or(self.site()))
     }
 
     /// Returns for how long this node has been without a home. Before its first home, the time
@@ -300,44 +314,26 @@ impl Homes {
         self.election().map(Election::record)
     }
 
-    /// True if the latest roster that this node knows lists it.
-    pub fn is_on_roster(&self) -> bool {
-        self.record().is_some_and(|it| it.lists(self.own()))
+    /// True if this node is healthy, and a recent renewal lists it on the roster.
+    pub fn is_fit(&self) -> bool {
+        let is_listed = |it: &Election| it.hears_home() && it.record().lists(self.own());
+        self.report.condition == Condition::Healthy && self.election().is_some_and(is_listed)
     }
 
-    /// True if this node is healthy, and a recent renewal lists it on the roster.
-    pub fn is_fit(&self, now: Millis) -> bool {
-        self.report.condition == Condition::Healthy
-            && self.is_on_roster()
-            && self.election().is_some_and(|it| it.hears_home(now))
+    /// Returns the report of `node`, which may be this one.
+    pub fn report_of(&self, node: Address) -> Option<&SiteReport> {
+        let own = (node == self.peers.own).then_some(&self.report);
+        own.or_else(|| self.peers.report_of(node))
     }
 
     /// Returns this process as a voter.
     pub fn own(&self) -> Voter {
-        Voter {
-            address: self.peers.own_address(),
-            run: self.report.run,
-        }
+        self.report.voter(self.peers.own)
     }
 
     /// Returns the name of this node's site.
     pub fn site(&self) -> &Zone {
         &self.report.member.site
-    }
-
-    /// Returns the report that this node sends to its peers.
-    pub fn report(&self) -> &SiteReport {
-        &self.report
-    }
-
-    /// Returns the state of the replica, as of the last call of [`Homes::observe`].
-    pub fn health(&self) -> &ReplicaHealth {
-        &self.health
-    }
-
-    /// Returns the times of the elections.
-    pub fn timing(&self) -> Timing {
-        self.timing
     }
 
     fn election(&self) -> Option<&Election> {
@@ -350,4 +346,5 @@ mod tests {
     mod assigned_keys;
     mod choice;
     mod node;
+    mod places;
 }

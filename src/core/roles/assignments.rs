@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::KeyHome;
 use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Key, Zone};
 
@@ -55,9 +56,12 @@ impl Assignments {
         &self.0[index].site
     }
 
-    /// True if the assignment with this index from [`Assignments::index_of`] has the role `queue`.
-    pub fn is_queue(&self, index: usize) -> bool {
-        self.0[index].is_queue
+    /// Returns the site of `keys` if they have the role `queue`.
+    pub fn queue_site(&self, keys: KeyHome) -> Option<&Zone> {
+        match keys {
+            KeyHome::Assigned(index) if self.0[index].is_queue => Some(self.site(index)),
+            _ => None,
+        }
     }
 
     /// Returns the prefixes of all sites.

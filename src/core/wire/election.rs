@@ -13,6 +13,9 @@ use crate::core::id::writer::Generation;
 /// The number of an election. Each term has at most one home with a lease.
 pub type Term = u64;
 
+/// The position of a [`RosterRecord`] in the order of all records: its term and its number.
+pub type Version = (Term, u64);
+
 /// One process of a node. A node that restarts is another voter, because it may have lost writes,
 /// and has forgotten its votes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -33,6 +36,12 @@ pub struct Roster {
 }
 
 impl Roster {
+    /// Returns a roster without a witness.
+    pub fn of(members: BTreeSet<Voter>) -> Self {
+        let witness = None;
+        Self { members, witness }
+    }
+
     /// Iterates over the members and the witness.
     pub fn voters(&self) -> impl Iterator<Item = Voter> + Clone {
         self.members.iter().copied().chain(self.witness)
@@ -58,7 +67,7 @@ pub struct RosterRecord {
 
 impl RosterRecord {
     /// Returns the record's position in the order of all records.
-    pub fn version(&self) -> (Term, u64) {
+    pub fn version(&self) -> Version {
         (self.term, self.number)
     }
 
@@ -117,33 +126,16 @@ pub struct Vote {
 /// A message about the home of one site.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ElectionMessage {
-    /// The home asks all nodes to extend its lease.
-    Renewal {
-        /// The home's record, which has the home's term.
-        record: RosterRecord,
-        /// The time of sending, by the home's monotonic clock.
-        sent_at: Millis,
-        /// The home's hybrid logical clock.
-        clock: Timestamp,
-    },
-    /// The answer to a renewal. The sender promises to elect no other home for the lease's time.
-    Grant {
-        /// The version of the renewal's record.
-        version: (Term, u64),
-        /// The renewal's time of sending.
-        sent_at: Millis,
-    },
+    /// The home asks all nodes to extend its lease. It sends its record, its hybrid logical clock,
+    /// and the time by its monotonic clock.
+    Renewal(RosterRecord, Timestamp, Millis),
+    /// The answer to the renewal with this version and time. The sender promises to elect no other
+    /// home for the lease's time.
+    Grant(Version, Millis),
     /// The answer to the renewal of an outdated home, with the sender's term and record.
     Outdated(Term, RosterRecord),
-    /// A candidate asks all nodes for their votes.
-    Poll {
-        /// The term for which the candidate stands.
-        term: Term,
-        /// The kind of poll.
-        kind: PollKind,
-        /// The version of the candidate's record.
-        version: (Term, u64),
-    },
+    /// A candidate for this term asks all nodes for their votes. The version is that of its record.
+    Poll(Term, PollKind, Version),
     /// The answer to a poll.
     Vote(Vote),
     /// The home has given up its lease, and asks the receiver to stand for election at once. The

@@ -187,11 +187,7 @@ pub(crate) async fn await_token(
     let wait_ms = if call.may_wait { wait_ms } else { 0 };
     let _blocked = context.port.statistics.blocked.hold();
     let now = Timestamp::from_ms(SystemClock.now_ms());
-    let home = context
-        .port
-        .site
-        .handle
-        .read(|view, _| view.homes.home(Scope::Site));
+    let home = context.port.site.handle.view.get().homes.home(Scope::Site);
     if !context.store.adopt_for(home, token, wait_ms, now).await? {
         return Err(CommandError::LostWrites);
     }

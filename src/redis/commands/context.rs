@@ -125,9 +125,6 @@ pub(crate) struct Context<'a> {
     /// they were not delegated.
     pub(crate) home: Option<HomeLink>,
     pub(crate) next_expiry: NextExpiry,
-    /// True if a peer has relayed the commands, and will resend any that come back unanswered. This
-    /// node returns commands that way after they have waited for a long script or transaction.
-    pub(crate) has_patient_sender: bool,
     /// The replies that wait for the home's lease, or for copies of the writes that they show.
     pub(crate) held: HeldReplies,
     /// Set when a command has waited, so that the connection checks whether its client has gone.

@@ -6,6 +6,7 @@
 //! of its whole batch, because the client has waited that long. The time ends when the next batch
 //! begins, or when the disk has confirmed the writes.
 
+use crate::metrics::Unlabelled;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::scripts;
 use crate::redis::commands::spec::{Flags, Handler};
@@ -143,7 +144,7 @@ impl CommandMeter {
                 client_name: context.client.name.clone(),
             });
             let slow = &context.store.handle().metrics().redis_slow_commands;
-            slow.with_label_values::<&str>(&[]).inc();
+            slow.series().inc();
         }
         self.suspects.clear();
         self.has_script = false;

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use super::blocked::{self, BlockedCommand, BlockingCommand};
 use super::meter::{self, CommandMeter};
 use super::pipeline::Pipeline;
+use crate::metrics::Unlabelled;
 use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::publishing;
@@ -378,7 +379,7 @@ impl Session<'_> {
             };
         if is_unanswered {
             let pops = &self.context.store.handle().metrics().redis_unanswered_pops;
-            pops.with_label_values::<&str>(&[]).inc();
+            pops.series().inc();
         }
         match &result {
             Ok(_) if is_unanswered || command.goes_on_after(self.context.out.since(start)) => {

@@ -1,7 +1,10 @@
 //! Tells which node must run a command: the *home* of the command's keys.
 
+use crate::core::Millis;
+use crate::core::redis::home::Place;
 use crate::core::roles::KeyHome;
 use crate::redis::state::usage::Usage;
+use crate::service::site::SiteView;
 
 /// The facts that decide where a command or a transaction runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +41,10 @@ impl Route {
             is_decision: usage.is_decision() || usage == Usage::Add || usage.writes() && !only_adds,
             writes: usage.writes(),
         }
+    }
+
+    pub(crate) fn place(self, view: &SiteView, now: Millis) -> Place {
+        view.homes.place(self.home, self.is_decision, now)
     }
 
     /// Returns the route for two commands that run together.

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::core::id::Zone;
 use crate::core::metadata::Metadata;
 use crate::core::wire::relay::{
-    Chunk, Publication, RelayFrame, RelayId, SubscriptionQuery, decode_head, encode_head,
+    MessageKind, Publication, RelayId, SubscriptionQuery, decode_head, encode_head,
 };
 use crate::service::site::RelayChannel;
 
@@ -233,9 +233,7 @@ impl Publisher {
         }
         loop {
             while let Some((id, message)) = self.next_for(channel) {
-                channel
-                    .send(Chunk::split(id, message).map(RelayFrame::Publication))
-                    .await;
+                (channel.send_message(MessageKind::Publication, id, message)).await;
             }
             if self
                 .lock()

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::task::spawn_local;
+use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 
 use super::arrivals::Arrivals;
@@ -22,27 +22,21 @@ const HOMELESS_MS: u64 = 5_000;
 /// Handles the events of the `Site` actor, until that actor and its connections have ended.
 pub(crate) async fn serve(
     executor: Rc<Executor>,
-    threads: &RelayThreads,
+    threads: Arc<RelayThreads>,
     mut events: UnboundedReceiver<SiteEvent>,
 ) {
     let arrivals = Rc::new(Arrivals::new(executor.clone()));
     let (news, received) = unbounded_channel();
-    let waiters = spawn_local(waiters::serve(executor.clone(), news.clone(), received));
-    let handle_all = async {
-        while let Some(event) = events.recv().await {
-            handle(event, &executor, threads, &arrivals, &news);
-        }
-    };
-    // The announcements run in their own task, so that each event of this loop does not poll the
-    // announcements' future again.
-    let announcements = spawn_local(announce_homes(executor.clone()));
-    tokio::select! {
-        biased;
-        () = handle_all => {}
-        () = tick(&executor, threads, &arrivals) => {}
+    // These run as tasks of their own, so that an event does not poll their futures again.
+    let tasks = [
+        spawn_local(waiters::serve(executor.clone(), news.clone(), received)),
+        spawn_local(tick(executor.clone(), threads.clone(), arrivals.clone())),
+        spawn_local(announce_homes(executor.clone())),
+    ];
+    while let Some(event) = events.recv().await {
+        handle(event, &executor, &threads, &arrivals, &news);
     }
-    announcements.abort();
-    waiters.abort();
+    tasks.iter().for_each(JoinHandle::abort);
 }
 
 fn handle(
@@ -71,8 +65,6 @@ fn handle(
         SiteEvent::WaiterSignalled(peer, message) => {
             let _ = waiters.send(WaiterNews::Message(peer, message));
         }
-        SiteEvent::StandInsShared(writes, true) => site.stand_ins.record(&writes),
-        SiteEvent::StandInsShared(writes, false) => site.stand_ins.expect(&writes),
         SiteEvent::Surveyed(channel, id) => {
             spawn_local(accession::answer_survey(executor.clone(), channel, id));
         }
@@ -102,12 +94,12 @@ async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zon
     site.publisher.detach(&channel);
 }
 
-async fn tick(executor: &Executor, threads: &RelayThreads, arrivals: &Rc<Arrivals>) {
+async fn tick(executor: Rc<Executor>, threads: Arc<RelayThreads>, arrivals: Rc<Arrivals>) {
     let site = &executor.port.site;
     let metrics = executor.store.handle().metrics();
     gauges::start(site, metrics);
     loop {
-        close_clients_without_home(executor);
+        close_clients_without_home(&executor);
         arrivals.report_losses();
         gauges::update(site, metrics, threads.running(), arrivals.bytes());
         sleep(TICK).await;
@@ -132,29 +124,21 @@ fn close_clients_without_home(executor: &Executor) {
     }
 }
 
-/// Publishes Sentinel's `+switch-master` message whenever the endpoint of the site's home (the node
-/// that runs the site's commands) changes.
+/// Publishes Sentinel's `+switch-master` message whenever the endpoint of the site's home changes.
 async fn announce_homes(executor: Rc<Executor>) {
     let site = &executor.port.site;
-    let mut home = None;
-    let mut endpoint = None;
+    let endpoint = |view: &SiteView| {
+        let home = view.homes.report_of(view.homes.home(Scope::Site)?)?;
+        Some(home.member.endpoint.clone())
+    };
+    let mut known = None;
     loop {
-        site.handle
-            .until(|view, _| {
-                view.homes
-                    .home(Scope::Site)
-                    .is_some_and(|it| Some(it) != home)
-            })
-            .await;
-        home = site.handle.read(|view, _| view.homes.home(Scope::Site));
-        let Some(present) = site.endpoints().home else {
-            home = None;
-            sleep(TICK).await;
-            continue;
-        };
-        if let Some(former) = endpoint.filter(|it| *it != present) {
-            site.announce_switch(&former, &present);
+        let has_moved = |view: &SiteView, _| endpoint(view).is_some_and(|it| Some(it) != known);
+        site.handle.until(has_moved).await;
+        let present = endpoint(&site.handle.view.get());
+        if let (Some(former), Some(present)) = (&known, &present) {
+            site.announce_switch(former, present);
         }
-        endpoint = Some(present);
+        known = present.or(known);
     }
 }

@@ -2,82 +2,67 @@
 
 use std::sync::atomic::Ordering;
 
+use prometheus::IntGaugeVec;
+
 use super::threads::RUNNING_MAX;
-use crate::metrics::{Metrics, as_gauge};
+use crate::metrics::{Metrics, Unlabelled, as_gauge};
 use crate::redis::resp::outage::Outage;
 use crate::redis::state::site::SiteState;
 
+/// Exports the port's settings, and starts its counters.
 pub(super) fn start(site: &SiteState, metrics: &Metrics) {
     metrics.set_limit("redis-relays-max", RUNNING_MAX);
-    metrics
-        .redis_site
-        .with_label_values(&[site.name().to_string()])
-        .set(1);
+    metrics.set_limit("redis-waiters-max-bytes", site.tickets.memory.limit());
+    metrics.set_limit("redis-subscriptions-max-bytes", site.memory.subscriptions);
+    set(&metrics.redis_site, &site.name().to_string(), 1);
     for prefix in site.roles.global.names() {
-        metrics
-            .redis_global_prefix
-            .with_label_values(&[prefix])
-            .set(1);
+        set(&metrics.redis_global_prefix, prefix, 1);
     }
     for assignment in site.roles.assignments.names() {
-        metrics
-            .redis_assigned_prefix
-            .with_label_values(&[assignment])
-            .set(1);
+        set(&metrics.redis_assigned_prefix, &assignment, 1);
     }
     for (name, prefix) in site.roles.assignments.queues() {
-        let labels = [format!("{name}={prefix}")];
-        metrics.redis_queue_prefix.with_label_values(&labels).set(1);
+        set(&metrics.redis_queue_prefix, &format!("{name}={prefix}"), 1);
     }
-    for cause in Outage::ALL {
-        metrics
-            .redis_outage_closes
-            .with_label_values(&[cause.label()]);
+    for cause in Outage::ALL.map(Outage::label) {
+        metrics.redis_outage_closes.with_label_values(&[cause]);
     }
-    metrics.redis_unanswered_pops.with_label_values::<&str>(&[]);
-    metrics.set_limit("redis-waiters-max-bytes", site.tickets.memory.limit());
     for outcome in ["answered", "refused", "unanswered"] {
         metrics.redis_relays.with_label_values(&[outcome]);
     }
-    metrics.set_limit("redis-subscriptions-max-bytes", site.memory.subscriptions);
-    metrics.redis_delegations.with_label_values::<&str>(&[]);
+    metrics.redis_unanswered_pops.series();
+    metrics.redis_delegations.series();
 }
 
 /// Updates the gauges. `arriving_bytes` is the memory of the peers' messages that still wait for
 /// the writes that precede them.
 pub(super) fn update(site: &SiteState, metrics: &Metrics, relays: usize, arriving_bytes: usize) {
-    metrics
-        .redis_relays_running
-        .with_label_values::<&str>(&[])
-        .set(as_gauge(relays));
-    metrics
-        .redis_waiter_bytes
-        .with_label_values(&["client"])
-        .set(as_gauge(site.tickets.memory.used()));
-    let SiteState {
-        scripting,
-        channels,
-        publisher,
-        ..
-    } = site;
-    metrics
-        .redis_keyspace_subscription
-        .with_label_values::<&str>(&[])
-        .set(channels.has_keyspace_subscription().into());
+    let channels = &site.channels;
     let (subscribers, subscription_bytes) = channels.size();
-    let source_bytes = scripting.cache().bytes();
+    let has_keyspace = channels.has_keyspace_subscription();
+    for (gauge, value) in [
+        (&metrics.redis_relays_running, relays),
+        (&metrics.redis_keyspace_subscription, has_keyspace.into()),
+        (&metrics.redis_subscribers, subscribers),
+        (
+            &metrics.redis_scripts_running,
+            site.scripting.pool.running(),
+        ),
+    ] {
+        gauge.series().set(as_gauge(value));
+    }
+    let source_bytes = site.scripting.cache().bytes();
     for (name, bytes) in [
-        ("lua", scripting.pool.memory_used()),
+        ("lua", site.scripting.pool.memory_used()),
         ("sources", source_bytes),
         ("subscriptions", subscription_bytes),
         ("deliveries", channels.deliveries.used()),
-        ("transit", publisher.queued_bytes() + arriving_bytes),
+        ("transit", site.publisher.queued_bytes() + arriving_bytes),
     ] {
-        metrics
-            .redis_site_bytes
-            .with_label_values(&[name])
-            .set(as_gauge(bytes));
+        set(&metrics.redis_site_bytes, name, bytes);
     }
+    let waiter_bytes = site.tickets.memory.used();
+    set(&metrics.redis_waiter_bytes, "client", waiter_bytes);
     for (cause, count) in [
         ("slow", &channels.closed_slow),
         ("missed", &channels.closed_missed),
@@ -89,12 +74,8 @@ pub(super) fn update(site: &SiteState, metrics: &Metrics, relays: usize, arrivin
             counter.inc_by(closed);
         }
     }
-    metrics
-        .redis_subscribers
-        .with_label_values::<&str>(&[])
-        .set(as_gauge(subscribers));
-    metrics
-        .redis_scripts_running
-        .with_label_values::<&str>(&[])
-        .set(as_gauge(scripting.pool.running()));
+}
+
+fn set(gauge: &IntGaugeVec, label: &str, value: usize) {
+    gauge.with_label_values(&[label]).set(as_gauge(value));
 }

@@ -6,8 +6,9 @@
 
 use std::collections::VecDeque;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::spawn_local;
 
@@ -56,7 +57,7 @@ impl RelayThreads {
     /// Registers a worker thread, and returns the channel on which it receives its jobs.
     pub(crate) fn add_worker(&self) -> mpsc::UnboundedReceiver<RelayJob> {
         let (worker, jobs) = mpsc::unbounded_channel();
-        self.workers().push_back(worker);
+        self.workers.lock().push_back(worker);
         jobs
     }
 
@@ -70,33 +71,20 @@ impl RelayThreads {
         let Ok(slot) = self.slots.clone().try_acquire_owned() else {
             return relayed.channel.decline(relayed.id);
         };
-        let job = RelayJob { relayed, slot };
-        let place = self.inline_places.clone().try_acquire_owned().ok();
-        let kept = if place.is_some() {
-            Some(job)
-        } else {
-            self.offer(job)
-        };
-        if let Some(job) = kept {
-            let executor = inline.clone();
-            spawn_local(async move {
-                job.run(executor).await;
-                drop(place);
-            });
+        let mut job = RelayJob { relayed, slot };
+        let place = self.inline_places.clone().try_acquire_owned();
+        let mut workers = self.workers.lock();
+        if place.is_err() && !workers.is_empty() {
+            workers.rotate_left(1);
+            match workers[0].send(job) {
+                Ok(()) => return,
+                Err(refused) => job = refused.0,
+            }
         }
-    }
-
-    /// Sends the job to the next worker. Returns the job if there is no worker to take it.
-    fn offer(&self, job: RelayJob) -> Option<RelayJob> {
-        let mut workers = self.workers();
-        if workers.is_empty() {
-            return Some(job);
-        }
-        workers.rotate_left(1);
-        workers[0].send(job).err().map(|it| it.0)
-    }
-
-    fn workers(&self) -> MutexGuard<'_, VecDeque<mpsc::UnboundedSender<RelayJob>>> {
-        self.workers.lock().unwrap_or_else(PoisonError::into_inner)
+        let executor = inline.clone();
+        spawn_local(async move {
+            job.run(executor).await;
+            drop(place);
+        });
     }
 }

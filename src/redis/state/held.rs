@@ -18,7 +18,7 @@ pub(crate) struct HeldReply {
     pub(crate) count: usize,
     pub(crate) writes: bool,
     /// True if the wait has failed, so that the replies must be replaced by errors.
-    pub(crate) is_in_doubt: bool,
+    is_in_doubt: bool,
 }
 
 /// The keys that some commands have used.
@@ -44,9 +44,7 @@ impl KeyUse {
     /// Records that `keys` are about to be written. An empty slice stands for all keys.
     pub(crate) fn add_writes(&mut self, keys: &[Key], map: &ShardMap, term: &Arc<HomeTerm>) {
         self.add_reads(keys, map);
-        let marks = self
-            .marks
-            .get_or_insert_with(|| KeyMarks::new(term.clone()));
+        let marks = (self.marks).get_or_insert_with(|| KeyMarks::new(term.clone()));
         marks.add(keys);
     }
 
@@ -75,8 +73,13 @@ pub(crate) struct HeldReplies {
 }
 
 impl HeldReplies {
-    pub(crate) fn push(&mut self, reply: HeldReply) {
-        self.replies.push(reply);
+    pub(crate) fn push(&mut self, range: Range<u64>, count: usize, writes: bool) {
+        self.replies.push(HeldReply {
+            range,
+            count,
+            writes,
+            is_in_doubt: false,
+        });
     }
 
     /// True if a finished command needs a wait that has not happened yet.
@@ -90,10 +93,8 @@ impl HeldReplies {
             reply.is_in_doubt = is_in_doubt;
         }
         self.settled = self.replies.len();
-        if let Some(marks) = std::mem::take(&mut self.keys)
-            .marks
-            .filter(|_| !is_in_doubt)
-        {
+        let keys = std::mem::take(&mut self.keys);
+        if let Some(marks) = keys.marks.filter(|_| !is_in_doubt) {
             marks.release();
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use crate::core::wire::relay::{Callback, RelayId, decode_head, encode_head};
+use crate::core::wire::relay::{Callback, MessageKind, RelayId, decode_head, encode_head};
 use crate::service::site::RelayChannel;
 
 #[derive(Debug)]
@@ -19,11 +19,8 @@ impl HomeLink {
     /// Sends a request to the node that has delegated the running commands, and returns that node's
     /// response. Returns `None` if that node has gone, or has abandoned the delegation.
     pub(crate) async fn call<R: DeserializeOwned>(&self, callback: &Callback) -> Option<R> {
-        let response = self
-            .channel
-            .call_back(self.delegation, encode_head(callback, 0).into())
-            .await
-            .ok()?;
-        Some(decode_head(&response.bytes)?.0)
+        let kind = MessageKind::Callback(self.delegation);
+        let response = (self.channel).request(kind, encode_head(callback, 0).into(), None);
+        Some(decode_head(&response.await.ok()?.bytes)?.0)
     }
 }

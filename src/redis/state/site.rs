@@ -1,5 +1,4 @@
-//! The state of the Redis port that concerns its site (ADR 48). The election of the homes (the nodes
-//! that run the commands) is not held here, but by the `Site` actor.
+//! The state of the Redis port that concerns its site (ADR 48). The `Site` actor has the elections.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,13 +9,11 @@ use super::stand_ins::StandIns;
 use super::tickets::TicketOffice;
 use crate::config::{Settings, SiteMemory};
 use crate::core::id::{Key, Scope, Zone};
-use crate::core::redis::home::Homes;
 use crate::core::roles::{KeyHome, KeyRoles};
 use crate::core::wire::relay::SiteReport;
 use crate::redis::keyspace::names::Database;
 use crate::redis::pubsub::channels::{Channels, SWITCH_MASTER};
 use crate::redis::pubsub::publisher::Publisher;
-use crate::redis::resp::error::{CommandError, CommandResult};
 use crate::redis::scripts::Scripting;
 use crate::service::site::SiteHandle;
 
@@ -63,7 +60,7 @@ pub(crate) struct SiteEndpoints {
 
 impl SiteState {
     pub(super) fn new(handle: SiteHandle, settings: &Settings, run: u64) -> Self {
-        let name = handle.read(|view, _| view.homes.report().member.site.clone());
+        let name = handle.read(|view, _| view.homes.report.member.site.clone());
         let memory = settings.site_memory();
         Self {
             handle,
@@ -101,48 +98,20 @@ impl SiteState {
     /// True if `database` holds the job queues of a site that is unreachable. This node must then
     /// not remove jobs from those queues.
     pub(crate) fn is_out_of_reach(&self, database: Database) -> bool {
-        self.queue_site(self.home_of_database(database))
-            .is_some_and(|site| {
-                self.handle
-                    .read(|view, now| view.homes.is_queue_out_of_reach(site, now))
-            })
+        let keys = self.home_of_database(database);
+        (self.handle).read(|view, now| view.homes.is_out_of_reach(keys, now))
     }
 
     /// Returns the site that keys with this `home` are assigned to, if those keys have the role
     /// `queue`.
     pub(crate) fn queue_site(&self, home: KeyHome) -> Option<&Zone> {
-        let assignments = &self.roles.assignments;
-        match home {
-            KeyHome::Assigned(index) if assignments.is_queue(index) => {
-                Some(assignments.site(index))
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns the site that serves the keys with this `home` for all sites, or `None` if each site
-    /// serves them itself.
-    pub(crate) fn site_of<'s>(
-        &'s self,
-        home: KeyHome,
-        homes: &'s Homes,
-    ) -> CommandResult<Option<&'s Zone>> {
-        match home {
-            KeyHome::Assigned(index) => Ok(Some(self.roles.assignments.site(index))),
-            KeyHome::Global => homes.global_site().map(Some).ok_or(CommandError::unsupported(
-                "no region serves the global keys; name one at every node with --redis-global-site",
-            )),
-            KeyHome::Site | KeyHome::Several => Ok(None),
-        }
+        self.roles.assignments.queue_site(home)
     }
 
     /// True if the keys with this `home` belong to another site, in whose place this home runs their
     /// commands.
     pub(crate) fn stands_in_for(&self, home: KeyHome) -> bool {
-        self.handle.read(|view, _| {
-            let site = self.site_of(home, &view.homes);
-            site.is_ok_and(|it| it.is_some_and(|it| *it != self.name))
-        })
+        (self.handle.view.get().homes.site_of(home)).is_some_and(|it| *it != self.name)
     }
 
     pub(crate) fn endpoints(&self) -> SiteEndpoints {
@@ -152,9 +121,9 @@ impl SiteState {
             let peers = || homes.peers.nodes_of(&self.name, now);
             let home = peers().find(|it| Some(it.0) == homes.home(Scope::Site));
             SiteEndpoints {
-                own: endpoint(homes.report()),
+                own: endpoint(&homes.report),
                 home: (homes.has_home(now))
-                    .then(|| endpoint(home.map_or(homes.report(), |it| it.1))),
+                    .then(|| endpoint(home.map_or(&homes.report, |it| it.1))),
                 others: peers().map(|it| endpoint(it.1)).collect(),
                 other_sentinels: peers()
                     .filter_map(|(_, it)| {

@@ -9,22 +9,21 @@ use parking_lot::Mutex;
 
 use crate::core::clock::Clock;
 use crate::core::metadata::Metadata;
+use crate::service::site::SiteHandle;
 use crate::service::{NodeSession, ServiceError, SharedValue};
 
 #[derive(Debug, Default)]
 pub(crate) struct StandIns {
-    /// The writes that this site has made to another site's assigned keys, while that site was
-    /// unreachable. All peers get them, so the record survives a restart of this node.
+    /// The writes that this node has made to another site's assigned keys. Its report names them.
     pub(crate) made: SharedValue<Clock>,
-    /// The writes that other sites have made as stand-ins. These writes stay here until this site's
-    /// causal history includes them.
-    awaited: Mutex<Clock>,
+    /// The writes of other sites' stand-ins that this node's causal history includes.
+    adopted: Mutex<Clock>,
 }
 
 impl StandIns {
     pub(crate) fn record(&self, written: &Clock) {
         // The lock keeps two threads from losing each other's update.
-        let _guard = self.awaited.lock();
+        let _guard = self.adopted.lock();
         let mut made = Clock::clone(&self.made.get());
         if !made.dominates(written) {
             made.merge(written);
@@ -32,20 +31,20 @@ impl StandIns {
         }
     }
 
-    pub(crate) fn expect(&self, writes: &Clock) {
-        self.awaited.lock().merge(writes);
+    /// Returns the writes that other sites have reported, unless this node has adopted them all.
+    pub(crate) fn unadopted(&self, site: &SiteHandle) -> Option<Clock> {
+        let reported = &site.view.get().homes.foreign_stand_ins;
+        (!self.adopted.lock().dominates(reported)).then(|| reported.clone())
     }
 
-    pub(crate) fn are_awaited(&self) -> bool {
-        !self.awaited.lock().is_empty()
-    }
-
-    /// Adds the writes in `awaited` to the causal dependencies of all commands that use `store`,
-    /// and then forgets them.
-    pub(crate) async fn adopt(&self, store: &NodeSession) -> Result<(), ServiceError> {
-        let writes = self.awaited.lock().clone();
+    /// Adds `writes` to the causal dependencies of all commands that use `store`.
+    pub(crate) async fn adopt(
+        &self,
+        writes: Clock,
+        store: &NodeSession,
+    ) -> Result<(), ServiceError> {
         store.require(Metadata::of_writes(&writes)).await?;
-        (self.awaited.lock()).retain(|writer, timestamp| timestamp > writes.get(writer));
+        self.adopted.lock().merge(&writes);
         Ok(())
     }
 }

@@ -27,24 +27,21 @@ impl SharedMetadata {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the causal history to send with a relayed command.
-    pub(crate) fn export(&self) -> RelayedHistory {
-        RelayedHistory {
-            metadata: self.lock().metadata.clone(),
-            written: Clock::default(),
-        }
-    }
-
-    /// Like [`Self::export`], with the site's own writes, for an owner that acts for this home.
-    pub(crate) fn export_with_writes(&self) -> RelayedHistory {
+    /// Returns the causal history to send to a peer. The site's own writes are named only
+    /// `with_writes`, for a peer that acts for this home.
+    pub(crate) fn export(&self, with_writes: bool) -> RelayedHistory {
         let history = self.lock();
         RelayedHistory {
             metadata: history.metadata.clone(),
-            written: history.written.clone(),
+            written: if with_writes {
+                history.written.clone()
+            } else {
+                Clock::default()
+            },
         }
     }
 
-    /// Like [`Self::export_with_writes`], for the next home. This node then forgets which writes are
+    /// Exports the history with its writes, for the next home. This node then forgets which writes are
     /// the site's, because the next home may give some of them up.
     pub(crate) fn bequeath(&self) -> RelayedHistory {
         let mut history = self.lock();
@@ -86,7 +83,7 @@ impl SharedMetadata {
     /// Merges the history of `other`, so that this session depends on all writes that `other`
     /// depends on.
     pub(crate) fn follow(&self, other: &Self) {
-        self.import(&other.export());
+        self.import(&other.export(false));
     }
 
     /// Marks the cached replication backlog as outdated, because a link has just come up and may be

@@ -1,7 +1,7 @@
 //! The frames of a connection that do not pass through the actor's mailbox.
 
 use bytes::Bytes;
-use causet::core::wire::relay::{Chunk, Condition, CopyRequest, RelayFrame};
+use causet::core::wire::relay::{Chunk, Condition, CopyRequest, MessageKind, RelayFrame};
 use causet::messages::lifecycle::Halt;
 use causet::messages::relay_channel::RelayFailure;
 use causet::messages::site::SiteEvent;
@@ -40,9 +40,11 @@ fn a_request_is_confirmed_once_the_replica_has_its_writes_unless_a_later_one_rep
 fn the_port_gets_whole_messages_in_order_and_an_oversized_request_is_declined() {
     in_virtual_time(async {
         let (mut rig, mut peer) = Rig::home().await;
-        let request =
-            |id, bytes| Chunk::split(id, vec![b'x'; bytes].into()).map(RelayFrame::Request);
-        let script = Chunk::split(0, "script".into()).map(RelayFrame::Script);
+        let chunks = |kind, id, bytes| {
+            Chunk::split(id, vec![b'x'; bytes].into()).map(move |it| RelayFrame::Chunk(kind, it))
+        };
+        let request = |id, bytes| chunks(MessageKind::Request, id, bytes);
+        let script = chunks(MessageKind::Script, 0, 6);
         peer.send(
             script
                 .chain(request(1, RELAY_MAX_BYTES + 1))
@@ -70,7 +72,10 @@ fn the_end_of_a_replaced_connection_leaves_only_its_own_requests_unanswered() {
         let (mut rig, mut old) = Rig::sender().await;
         let relay = |rig: &Rig| {
             let channel = rig.view.get().channels[&address(2)].clone();
-            actix_rt::spawn(async move { channel.relay("GET".into()).await.map(|it| it.bytes) })
+            actix_rt::spawn(async move {
+                let response = channel.request(MessageKind::Request, "GET".into(), None);
+                response.await.map(|it| it.bytes)
+            })
         };
         let lost = relay(&rig);
         old.next().await;
@@ -79,10 +84,11 @@ fn the_end_of_a_replaced_connection_leaves_only_its_own_requests_unanswered() {
         assert_eq!(lost.await.unwrap(), Err(RelayFailure::Unanswered));
 
         let echoed = relay(&rig);
-        let RelayFrame::Request(chunk) = new.next().await else {
+        let RelayFrame::Chunk(MessageKind::Request, chunk) = new.next().await else {
             panic!("the request has not taken the new connection");
         };
-        new.send([RelayFrame::Response(chunk)]).await;
+        new.send([RelayFrame::Chunk(MessageKind::Response, chunk)])
+            .await;
         assert_eq!(echoed.await.unwrap(), Ok(Bytes::from("GET")));
     });
 }

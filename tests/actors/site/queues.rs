@@ -1,8 +1,8 @@
 //! The keys of other sites: take-overs of their queues, and writes as their stand-in.
 
 use causet::core::clock::Clock;
-use causet::core::redis::home::{NextHop, TakeoverRefusal};
-use causet::core::roles::Assignments;
+use causet::core::redis::home::TakeoverRefusal;
+use causet::core::roles::{Assignments, KeyHome};
 use causet::core::wire::relay::{QueueReport, RelayFrame, Takeover, WaiterMessage};
 use causet::messages::site::{SiteEvent, TakeOver};
 
@@ -13,8 +13,8 @@ use crate::support::{in_virtual_time, pass};
 /// Returns a node that has run for long without the site of its queue, west, and its roles.
 async fn without_west() -> (Rig, QueueReport) {
     let queues = Assignments::default().with_queues([(zone("west"), "redis/3/".to_owned())]);
-    let homes = homes().with_queues(&queues);
-    let roles = homes.report().queues.clone();
+    let homes = homes().with_keys(&queues, None);
+    let roles = homes.report.queues.clone();
     let rig = Rig::start_with(homes);
     pass(20_000).await;
     (rig, roles)
@@ -29,8 +29,9 @@ async fn take_over(rig: &Rig, site: &str) -> Result<(), TakeoverRefusal> {
 fn a_take_over_needs_a_lost_site_and_peers_with_the_role_and_ends_at_the_sites_return() {
     in_virtual_time(async {
         let (rig, roles) = without_west().await;
-        let hop = || (rig.view.get().homes).hop_without_queue(&zone("west"), rig.clock.now());
-        assert_eq!(hop(), Some(NextHop::OutOfReach));
+        let queue = KeyHome::Assigned(0);
+        let is_barred = || rig.view.get().homes.is_out_of_reach(queue, rig.clock.now());
+        assert!(is_barred());
         let refusal = TakeoverRefusal::NoQueue(zone("east"));
         assert_eq!(take_over(&rig, "east").await, Err(refusal));
 
@@ -40,7 +41,7 @@ fn a_take_over_needs_a_lost_site_and_peers_with_the_role_and_ends_at_the_sites_r
         assert_eq!(take_over(&rig, "west").await, Err(refusal));
         neighbour.report(|it| it.queues = roles.clone()).await;
         assert_eq!(take_over(&rig, "west").await, Ok(()));
-        assert_eq!(hop(), None);
+        assert!(!is_barred());
 
         let mut returned = rig.open("west");
         returned.report(|it| it.queues = roles).await;
@@ -48,7 +49,7 @@ fn a_take_over_needs_a_lost_site_and_peers_with_the_role_and_ends_at_the_sites_r
         assert_eq!(take_over(&rig, "west").await, Err(refusal));
         drop(returned);
         pass(1_000).await;
-        assert_eq!(hop(), Some(NextHop::OutOfReach));
+        assert!(is_barred());
     });
 }
 
@@ -76,38 +77,44 @@ fn of_two_sites_within_reach_only_the_first_takes_over() {
 }
 
 #[test]
-fn the_port_learns_of_a_peers_stand_ins_and_of_its_hold() {
+fn a_node_repeats_the_stand_ins_of_its_site_and_awaits_those_of_others() {
     for (site, is_own) in [("east", true), ("west", false)] {
         in_virtual_time(async {
-            let mut rig = Rig::start();
+            let rig = Rig::start();
             let mut peer = rig.open(site);
             let writes = Clock::from_iter([(writer(2), at(5))]);
-            let hold = WaiterMessage::Hold { ms: 7 };
-            peer.send([RelayFrame::StandIns(writes.clone().into())])
-                .await;
-            peer.report(|_| {}).await;
-            peer.send([RelayFrame::Waiter(hold.clone().into())]).await;
-            let mut next = async || rig.events.recv().await.unwrap();
-            assert!(matches!(next().await, SiteEvent::PeerLinked(..)));
-            assert!(matches!(
-                next().await,
-                SiteEvent::StandInsShared(it, own) if it == writes && own == is_own
-            ));
-            assert!(matches!(next().await, SiteEvent::WaiterSignalled(_, it) if it == hold));
+            peer.report(|it| it.stand_ins = writes.clone()).await;
+            pass(1).await;
+            let homes = &rig.view.get().homes;
+            assert_eq!(homes.report.stand_ins == writes, is_own);
+            assert_eq!(homes.foreign_stand_ins == writes, !is_own);
         });
     }
 }
 
 #[test]
-fn a_peer_gets_the_stand_ins_before_the_first_report_and_after_each_change() {
+fn the_port_learns_of_a_peers_hold() {
+    in_virtual_time(async {
+        let (mut rig, peer) = Rig::sender().await;
+        let hold = WaiterMessage::Hold(7);
+        peer.send([RelayFrame::Waiter(hold.clone().into())]).await;
+        let event = rig.events.recv().await.unwrap();
+        assert!(matches!(event, SiteEvent::WaiterSignalled(_, it) if it == hold));
+    });
+}
+
+#[test]
+fn a_peer_gets_the_stand_ins_with_the_first_report_and_after_each_change() {
     in_virtual_time(async {
         let rig = Rig::start();
         let writes = |ms| Clock::from_iter([(writer(1), at(ms))]);
         rig.stand_ins.set(writes(5));
         let mut peer = rig.open("west");
         let first = peer.received.recv().await.unwrap();
-        assert_eq!(first, RelayFrame::StandIns(writes(5).into()));
+        assert!(matches!(first, RelayFrame::Report(it) if it.stand_ins == writes(5)));
         rig.stand_ins.set(writes(6));
-        assert_eq!(peer.next().await, RelayFrame::StandIns(writes(6).into()));
+        pass(1).await;
+        let last = std::iter::from_fn(|| peer.received.try_recv().ok()).last();
+        assert!(matches!(last, Some(RelayFrame::Report(it)) if it.stand_ins == writes(6)));
     });
 }

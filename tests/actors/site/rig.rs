@@ -10,16 +10,17 @@ use causet::budget::ResponseBudget;
 use causet::core::clock::Clock;
 use causet::core::id::Zone;
 use causet::core::redis::election::{Election, Surroundings, Timing};
-use causet::core::redis::home::{Homes, NextHop};
+use causet::core::redis::home::{Homes, Place, Scope};
 use causet::core::replica::ReplicaHealth;
+use causet::core::roles::KeyHome;
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
 use causet::core::wire::election::{ElectionMessage, Voter};
-use causet::core::wire::relay::{Condition, QueueReport, RelayFrame, SiteMember, SiteReport};
+use causet::core::wire::relay::{Condition, RelayFrame, SiteMember, SiteReport};
 use causet::messages::causality::{AwaitWrites, ReadHealth};
 use causet::messages::peers::RelayOpened;
 use causet::messages::shared_value::SharedValue;
-use causet::messages::site::{BeginServing, SiteEvent, SitePort, SiteView};
+use causet::messages::site::{BeginServing, MessageLimits, SiteEvent, SitePort, SiteView};
 use causet::messages::term::HomePermit;
 use causet::metrics::Metrics;
 use causet::time::{LeaseClock, Uptime};
@@ -125,14 +126,16 @@ impl Rig {
                 stand_ins: stand_ins.clone(),
                 serving: SharedValue::default(),
                 budget: ResponseBudget::with_limit(1 << 20),
-                relay_max_bytes: RELAY_MAX_BYTES,
-                assured_response_bytes: 0,
-                script_max_bytes: 100,
-                publication_max_bytes: 100,
+                limits: MessageLimits {
+                    relay: RELAY_MAX_BYTES,
+                    assured_response: 0,
+                    script: 100,
+                    publication: 100,
+                },
             },
             clock,
             seed: 0,
-            has_global_keys: false,
+            scopes: &[Scope::Site],
             metrics: Metrics::new(),
         };
         Self {
@@ -181,13 +184,10 @@ impl Rig {
         self.links.send(opened).unwrap();
         Peer {
             state: SiteReport {
-                member: site_member(site),
                 run: generation(2),
                 condition: Condition::Healthy,
-                home_term: None,
                 steady: [address(1)].into(),
-                has_long_span: false,
-                queues: QueueReport::default(),
+                ..SiteReport::starting(site_member(site))
             },
             frames,
             received,
@@ -224,8 +224,16 @@ impl Rig {
         }
     }
 
-    pub(super) fn admit(&self) -> Result<HomePermit, NextHop> {
-        self.view.get().admit(self.clock.now())
+    pub(super) fn admit(&self) -> Result<HomePermit, Place> {
+        admit(&self.view.get(), self.clock.now())
+    }
+}
+
+/// Returns the permit for a command on the site's own keys, or else that command's place.
+pub(super) fn admit(view: &SiteView, now: u64) -> Result<HomePermit, Place> {
+    match view.homes.place(KeyHome::Site, false, now) {
+        Place::Here => Ok(view.permit.clone().unwrap()),
+        place => Err(place),
     }
 }
 
@@ -293,13 +301,15 @@ impl Peer {
             while let Some((frame, frames)) = urgent.recv().await.zip(frames.upgrade()) {
                 let answers = match frame {
                     RelayFrame::Confirm(request) => vec![RelayFrame::Confirmed(request.id)],
-                    RelayFrame::Election(it) if matches!(it.2, ElectionMessage::Invitation(..)) => {
-                        invitations.borrow_mut().push(it.2);
+                    RelayFrame::Election(.., it)
+                        if matches!(*it, ElectionMessage::Invitation(..)) =>
+                    {
+                        invitations.borrow_mut().push(*it);
                         Vec::new()
                     }
-                    RelayFrame::Election(it) => {
+                    RelayFrame::Election(.., it) => {
                         let site = Surroundings::default();
-                        let answers = election.receive(voter(1), it.2, &site, clock.now());
+                        let answers = election.receive(voter(1), *it, site, clock.now());
                         answers.into_iter().map(|it| election_frame(it.1)).collect()
                     }
                     frame => panic!("{frame:?} is not urgent"),
@@ -313,5 +323,5 @@ impl Peer {
 }
 
 fn election_frame(message: ElectionMessage) -> RelayFrame {
-    RelayFrame::Election((zone("east"), generation(2), message).into())
+    RelayFrame::Election(zone("east"), generation(2), message.into())
 }

@@ -1,11 +1,11 @@
 //! The beginning and the end of the node's terms as the home.
 
-use causet::core::redis::home::{NextHop, PromotionRefusal, TICK_MS};
+use causet::core::redis::home::{Place, PromotionRefusal, TICK_MS};
 use causet::core::wire::election::{ElectionMessage, Roster, RosterRecord};
 use causet::core::wire::relay::RelayFrame;
 use causet::messages::site::{BeginServing, LeaveSite, Promote};
 
-use super::rig::{LINK_BREAK_MS, Rig, voter};
+use super::rig::{LINK_BREAK_MS, Rig, admit, voter};
 use crate::builders::{address, at};
 use crate::support::{in_virtual_time, pass};
 
@@ -18,16 +18,13 @@ fn later_renewal(rig: &Rig) -> ElectionMessage {
         members: [voter(2)].into(),
         witness: None,
     };
-    ElectionMessage::Renewal {
-        record: RosterRecord {
-            term: rig.view.get().homes.record().unwrap().term + 1,
-            former: roster.clone(),
-            roster,
-            ..RosterRecord::default()
-        },
-        sent_at: 0,
-        clock: at(1_000_000),
-    }
+    let record = RosterRecord {
+        term: rig.view.get().homes.record().unwrap().term + 1,
+        former: roster.clone(),
+        roster,
+        ..RosterRecord::default()
+    };
+    ElectionMessage::Renewal(record, at(1_000_000), 0)
 }
 
 #[test]
@@ -38,7 +35,7 @@ fn a_new_home_takes_commands_only_once_its_port_has_prepared_for_the_term() {
         let term = rig.await_term().await;
         rig.site.tell(BeginServing { term: term - 1 });
         pass(2 * TICK_MS).await;
-        assert_eq!(rig.admit().err(), Some(NextHop::Wait));
+        assert_eq!(rig.admit().err(), Some(Place::Wait));
         rig.site.tell(BeginServing { term });
         pass(1).await;
         assert!(rig.admit().unwrap().term().has_lease());
@@ -56,7 +53,7 @@ fn a_home_without_its_lease_admits_no_command() {
         // The lease ends after 1.35 s, and the last node of two goes on alone after 1.5 s.
         pass(1_360).await;
         assert!(!running.term().has_lease());
-        assert_eq!(rig.admit().err(), Some(NextHop::Wait));
+        assert_eq!(rig.admit().err(), Some(Place::Wait));
         pass(3 * TICK_MS).await;
         assert!(running.term().has_lease() && rig.admit().is_ok());
     });
@@ -69,7 +66,7 @@ fn a_later_home_ends_the_lease_of_running_commands() {
         let running = rig.admit().unwrap();
         peer.send_election(later_renewal(&rig)).await;
         assert!(!running.term().has_lease() && rig.view.get().term.is_none());
-        assert_eq!(rig.admit().err(), Some(NextHop::Wait));
+        assert_eq!(rig.admit().err(), Some(Place::Wait));
     });
 }
 
@@ -81,11 +78,11 @@ fn a_handover_waits_for_each_command_and_each_reader_of_an_old_view() {
         let old_view = rig.view.get();
         rig.site.tell(LeaveSite);
         pass(1).await;
-        assert_eq!(rig.admit().err(), Some(NextHop::Wait));
+        assert_eq!(rig.admit().err(), Some(Place::Wait));
 
         drop(running);
         pass(2 * TICK_MS).await;
-        let late = old_view.admit(rig.clock.now()).unwrap();
+        let late = admit(&old_view, rig.clock.now()).unwrap();
         let term = late.term().clone();
         drop(old_view);
         pass(2 * TICK_MS).await;
@@ -144,7 +141,7 @@ fn a_view_from_before_a_pause_admits_no_command() {
         // The pause breaks the links, but ends before the lease.
         let later = rig.clock.now() + LINK_BREAK_MS + 2 * TICK_MS;
         assert!(later < rig.view.get().homes.lease_until());
-        assert_eq!(rig.view.get().admit(later).err(), Some(NextHop::Wait));
+        assert_eq!(admit(&rig.view.get(), later).err(), Some(Place::Wait));
         pass(2 * LINK_BREAK_MS).await;
         assert!(rig.admit().is_ok());
     });
@@ -162,7 +159,7 @@ fn a_home_has_left_once_its_successor_serves_without_it() {
         assert!(!has_left());
         peer.report(|it| it.home_term = Some(u64::MAX)).await;
         assert!(has_left());
-        assert_eq!(rig.admit().err(), Some(NextHop::To(address(2))));
+        assert_eq!(rig.admit().err(), Some(Place::Home(address(2))));
     });
 }
 

@@ -6,10 +6,10 @@ use super::Surroundings;
 use super::contacts::Contacts;
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::wire::election::{PollKind, RosterRecord, Support, Vote, Voter};
+use crate::core::wire::election::{PollKind, Support, Vote, Voter};
 
-/// A candidate's poll, and the votes so far.
-#[derive(Debug, Clone)]
+/// A candidate's poll, and the votes so far. The default is a trial without votes.
+#[derive(Debug, Clone, Default)]
 pub(super) struct Campaign {
     /// The kind of the real poll, and when it began; `None` during the trial.
     pub(super) poll: Option<(PollKind, Millis)>,
@@ -39,13 +39,6 @@ impl Tally {
 }
 
 impl Campaign {
-    pub(super) fn trial() -> Self {
-        Self {
-            poll: None,
-            votes: BTreeMap::new(),
-        }
-    }
-
     pub(super) fn real(kind: PollKind, now: Millis) -> Self {
         Self {
             poll: Some((kind, now)),
@@ -63,40 +56,27 @@ impl Campaign {
     }
 
     /// Counts the peers' votes together with the candidate's `own`.
-    pub(super) fn tally(
-        &self,
-        own: &Vote,
-        record: &RosterRecord,
-        contacts: &Contacts,
-        site: &Surroundings,
-        now: Millis,
-    ) -> Tally {
+    pub(super) fn tally(&self, own: &Vote, contacts: &Contacts, site: &Surroundings) -> Tally {
         let peers = self.votes.iter().map(|(voter, it)| (*voter, &it.0));
         let votes: BTreeMap<Voter, &Vote> = peers.chain([(contacts.own, own)]).collect();
-        let supporters = |least: Support| -> (BTreeSet<Voter>, BTreeSet<Voter>) {
-            let supporting = votes.iter().filter(|(_, vote)| vote.support >= least);
-            supporting
-                .map(|(voter, _)| *voter)
-                .partition(|it| site.nodes.contains(&it.address))
+        let supporters = |least: Support| {
+            let supporting = votes.iter().filter(move |it| it.1.support >= least);
+            supporting.map(|it| *it.0)
         };
-        let is_free = |voter| {
-            votes
-                .get(&voter)
-                .is_some_and(|it| it.support >= Support::Free)
-        };
-        let (electors, _) = supporters(Support::IfUnanimous);
-        let (inside, outside) = supporters(Support::LastResort);
+        let is_inside = |it: &Voter| site.nodes.contains(&it.address);
+        let free: BTreeSet<_> = supporters(Support::Free).collect();
+        let electors: BTreeSet<_> = supporters(Support::IfUnanimous).filter(is_inside).collect();
+        let (inside, outside): (Vec<_>, _) = supporters(Support::LastResort).partition(is_inside);
         let breaks_tie = !outside.is_empty() || site.cluster_size == 2;
         let is_last_resort = own.support == Support::LastResort
             && 2 * inside.len() + usize::from(breaks_tie) > site.nodes.len();
-        let of_electors = electors.iter().map(|it| votes[it]);
         Tally {
-            has_roster_majority: record.lists(contacts.own)
-                && is_free(contacts.own)
-                && contacts.is_majority(&record.roster, is_free, now)
-                && contacts.is_majority(&record.former, is_free, now),
+            has_roster_majority: own.record.lists(contacts.own)
+                && free.contains(&contacts.own)
+                && contacts.is_majority(&own.record.roster, &free)
+                && contacts.is_majority(&own.record.former, &free),
             has_site_majority: electors.len() == site.nodes.len() || is_last_resort,
-            silence_ms: of_electors.filter_map(|it| it.silence_ms).min(),
+            silence_ms: electors.iter().filter_map(|it| votes[it].silence_ms).min(),
             clock: votes.values().map(|it| it.clock).fold(own.clock, Ord::max),
             electors,
         }

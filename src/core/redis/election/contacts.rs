@@ -1,7 +1,7 @@
 //! Records when a node has heard whom, and derives from that which votes it may give, and which
 //! sets of voters are a majority.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{LAST_RESORT_MS, Timing};
 use crate::core::Millis;
@@ -26,8 +26,9 @@ pub(super) struct Contacts {
     started_at: Millis,
     /// The process has run without a pause since this time.
     pub(super) awake_since: Millis,
-    noticed_at: Millis,
-    /// The time of the last message from each node's latest run.
+    /// The time of the latest event.
+    pub(super) now: Millis,
+    /// The run of each node that was heard within the time of a promise, and when.
     heard: BTreeMap<Address, (Voter, Millis)>,
     home: Option<HomeContact>,
 }
@@ -39,28 +40,28 @@ impl Contacts {
             timing,
             started_at,
             awake_since: started_at,
-            noticed_at: started_at,
+            now: started_at,
             heard: BTreeMap::new(),
             home: None,
         }
     }
 
     /// Records that the process runs at `now`, and returns the time since the previous call.
-    pub(super) fn notice_time(&mut self, now: Millis) -> Millis {
-        let gap_ms = now.saturating_sub(std::mem::replace(&mut self.noticed_at, now));
+    pub(super) fn advance(&mut self, now: Millis) -> Millis {
+        let gap_ms = now.saturating_sub(std::mem::replace(&mut self.now, now));
         if gap_ms > self.timing.lag_ms {
             self.awake_since = now;
         }
+        (self.heard).retain(|_, (_, at)| now < *at + self.timing.promise_ms);
         gap_ms
     }
 
-    pub(super) fn hear(&mut self, peer: Voter, now: Millis) {
-        let promise_ms = self.timing.promise_ms;
-        self.heard.retain(|_, (_, at)| now < *at + promise_ms);
-        self.heard.insert(peer.address, (peer, now));
+    pub(super) fn hear(&mut self, peer: Voter) {
+        self.heard.insert(peer.address, (peer, self.now));
     }
 
-    pub(super) fn hear_home(&mut self, home: Option<Voter>, clock: Timestamp, at: Millis) {
+    pub(super) fn hear_home(&mut self, home: Option<Voter>, clock: Timestamp) {
+        let at = self.now;
         self.home = Some(HomeContact { home, clock, at });
     }
 
@@ -70,52 +71,46 @@ impl Contacts {
     }
 
     /// Returns the time since a home was heard, or `None` if none ever was.
-    pub(super) fn silence_ms(&self, now: Millis) -> Option<Millis> {
-        self.home.map(|it| now - it.at)
+    pub(super) fn silence_ms(&self) -> Option<Millis> {
+        self.home.map(|it| self.now - it.at)
+    }
+
+    /// True if a home that has been silent for this long may still have its lease.
+    pub(super) fn is_recent(&self, silence_ms: Option<Millis>) -> bool {
+        silence_ms.is_some_and(|it| it < self.timing.promise_ms)
     }
 
     /// Returns the last home's reported clock, plus the time since.
-    pub(super) fn home_clock(&self, now: Millis) -> Timestamp {
-        let clock = |it: HomeContact| Timestamp::from_ms(it.clock.ms() + (now - it.at) + 1);
+    pub(super) fn home_clock(&self) -> Timestamp {
+        let clock = |it: HomeContact| Timestamp::from_ms(it.clock.ms() + (self.now - it.at) + 1);
         self.home.map_or(Timestamp::ZERO, clock)
     }
 
     /// Returns the most support that this node may give to a candidate. A start counts as a grant,
     /// because the node's previous run may have made one.
-    pub(super) fn support(&self, now: Millis) -> Support {
+    pub(super) fn support(&self) -> Support {
         let granted_at = self.home.map_or(self.started_at, |it| it.at);
-        if now < granted_at + self.timing.promise_ms {
+        if self.now < granted_at + self.timing.promise_ms {
             Support::IfUnanimous
-        } else if now < granted_at.max(self.awake_since) + LAST_RESORT_MS {
+        } else if self.now < granted_at.max(self.awake_since) + LAST_RESORT_MS {
             Support::Free
         } else {
             Support::LastResort
         }
     }
 
-    /// True if the voters for which `counts` is true are a majority of `roster`.
-    pub(super) fn is_majority(
-        &self,
-        roster: &Roster,
-        counts: impl Fn(Voter) -> bool,
-        now: Millis,
-    ) -> bool {
-        let count = roster.voters().filter(|it| counts(*it)).count();
-        2 * count > roster.voters().count() || self.is_last_of_two(roster, now)
+    pub(super) fn is_majority(&self, roster: &Roster, voters: &BTreeSet<Voter>) -> bool {
+        let count = roster.voters().filter(|it| voters.contains(it)).count();
+        2 * count > roster.voters().count() || self.is_last_of_two(roster)
     }
 
     /// True if `roster` has this node and one other, for which this node has listened in vain. The
     /// time of a pause does not count, because the other node may have gone on alone meanwhile.
-    pub(super) fn is_last_of_two(&self, roster: &Roster, now: Millis) -> bool {
-        let promise_ms = self.timing.promise_ms;
-        let is_silent = |voter: Voter| {
-            let heard = self.heard.get(&voter.address);
-            heard.is_none_or(|(run, at)| *run != voter || now >= at + promise_ms)
-        };
+    pub(super) fn is_last_of_two(&self, roster: &Roster) -> bool {
+        let is_silent = |voter| self.heard.values().all(|it| it.0 != voter);
         roster.voters().count() == 2
             && roster.members.contains(&self.own)
-            && now >= self.awake_since + promise_ms
-            && now <= self.noticed_at + self.timing.lag_ms
+            && self.now >= self.awake_since + self.timing.promise_ms
             && roster.voters().all(is_silent)
     }
 }

@@ -6,171 +6,99 @@ use super::campaign::Tally;
 use super::contacts::Contacts;
 use super::{LAST_RESORT_MS, Surroundings};
 use crate::core::Millis;
-use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::wire::election::{Roster, RosterRecord, Voter};
 
-/// How a home came into office, which decides what it must do before it serves.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Accession {
-    /// The time of the election.
-    pub at: Millis,
-    /// The site's nodes whose writes the home must have: the roster's members, or the electors of a
-    /// home that was chosen without a roster.
+/// A node's state while it is the home, as of the latest event.
+#[derive(Debug, Clone, Default)]
+pub struct Leadership {
+    /// The site's nodes whose writes the home must have before it serves: the roster's members, or
+    /// the electors of a home that was chosen without a roster.
     pub sources: BTreeSet<Voter>,
     /// True if the site has just started, or has had no running home for long.
     pub must_catch_up: bool,
     /// The home's timestamps begin above this one, and so above those of the former home.
-    pub clock: Timestamp,
-}
-
-/// A node's latest grant.
-#[derive(Debug, Clone, Copy)]
-struct Grant {
-    /// The number of the granted record.
-    number: u64,
-    /// When the granted renewal was sent.
-    sent_at: Millis,
-}
-
-/// A node's state while it is the home.
-#[derive(Debug, Clone)]
-pub struct Leadership {
-    accession: Accession,
-    grants: BTreeMap<Voter, Grant>,
+    pub first_clock: Timestamp,
+    /// The end of the lease; zero before the first.
+    pub lease_until: Millis,
+    /// The time of sending of the latest renewal that a majority has granted.
+    pub majority_time: Millis,
+    /// The nodes that are not much slower than the majority, each with the time of sending of the
+    /// latest renewal that it has granted. The time alone is no measure: by it, a home that hears
+    /// nobody would drop its only successor.
+    pub prompt: BTreeMap<Voter, Millis>,
+    /// The number of the record, and the time of sending, of each node's latest granted renewal.
+    grants: BTreeMap<Voter, (u64, Millis)>,
     /// The former home and when it was last heard, if its silence has caused the election. It then
     /// needs no time to answer before it leaves the roster.
     silent_home: Option<(Voter, Millis)>,
+    elected_at: Millis,
     /// The last time at which the home had a lease, or else the time of its election.
     held_at: Millis,
 }
 
 impl Leadership {
-    pub(super) fn new(
-        tally: &Tally,
-        record: &RosterRecord,
-        contacts: &Contacts,
-        now: Millis,
-    ) -> Self {
+    pub(super) fn new(tally: &Tally, record: &RosterRecord, contacts: &Contacts) -> Self {
         Self {
-            accession: Accession {
-                at: now,
-                sources: record.members().collect(),
-                must_catch_up: tally.silence_ms.is_none_or(|it| it >= LAST_RESORT_MS),
-                clock: tally.clock,
-            },
-            grants: BTreeMap::new(),
+            sources: record.members().collect(),
+            must_catch_up: tally.silence_ms.is_none_or(|it| it >= LAST_RESORT_MS),
+            first_clock: tally.clock,
             silent_home: (contacts.last_home()).filter(|it| !tally.electors.contains(&it.0)),
-            held_at: now,
+            elected_at: contacts.now,
+            held_at: contacts.now,
+            ..Self::default()
         }
     }
 
-    /// Returns how the home came into office.
-    pub fn accession(&self) -> &Accession {
-        &self.accession
-    }
-
-    /// Returns the time of sending of the latest renewal that `node` has granted.
-    pub fn granted_at(&self, node: Voter) -> Option<Millis> {
-        self.grants.get(&node).map(|it| it.sent_at)
-    }
-
     pub(super) fn record_grant(&mut self, voter: Voter, number: u64, sent_at: Millis) {
-        self.grants.insert(voter, Grant { number, sent_at });
+        self.grants.insert(voter, (number, sent_at));
     }
 
-    pub(super) fn lease_until(
-        &self,
-        record: &RosterRecord,
-        contacts: &Contacts,
-        now: Millis,
-    ) -> Millis {
-        let timing = contacts.timing;
-        let until = |roster: &Roster| match self.time_of(roster, 0, contacts) {
-            // The last node of two keeps its lease only while it keeps running.
-            _ if contacts.is_last_of_two(roster, now) => now + timing.lag_ms,
-            Some(sent_at) => sent_at.saturating_add(timing.lease_ms),
-            None => 0,
-        };
-        until(&record.roster).min(until(&record.former))
-    }
-
-    /// Returns the time of sending of the latest renewal that a majority of `roster` has granted,
-    /// among the renewals of the records from `number` on.
-    fn time_of(&self, roster: &Roster, number: u64, contacts: &Contacts) -> Option<Millis> {
-        let time = |voter| {
-            let grant = self.grants.get(&voter).filter(|it| it.number >= number);
-            let own = (voter == contacts.own).then_some(Millis::MAX);
-            own.or(grant.map(|it| it.sent_at))
-        };
-        let mut times: Vec<_> = roster.voters().map(time).collect();
-        times.sort_unstable();
-        times[(times.len() - 1) / 2]
-    }
-
-    /// Like `time_of`, for both rosters. The result is at most `now`.
-    fn joint_time(
-        &self,
-        record: &RosterRecord,
-        number: u64,
-        contacts: &Contacts,
-        now: Millis,
-    ) -> Option<Millis> {
-        let time = |roster| {
-            let alone = contacts.is_last_of_two(roster, now).then_some(now);
-            alone.or(self.time_of(roster, number, contacts))
-        };
-        time(&record.roster)
-            .min(time(&record.former))
-            .min(Some(now))
-    }
-
-    pub(super) fn majority_time(
-        &self,
-        record: &RosterRecord,
-        contacts: &Contacts,
-        now: Millis,
-    ) -> Option<Millis> {
-        self.joint_time(record, 0, contacts, now)
-    }
-
-    /// Returns the nodes that are not much slower than the majority. The time alone is no measure:
-    /// by it, a home that hears nobody would drop its only successor.
-    pub(super) fn prompt_nodes(
-        &self,
-        record: &RosterRecord,
-        contacts: &Contacts,
-        now: Millis,
-    ) -> BTreeSet<Voter> {
-        let majority = self.majority_time(record, contacts, now).unwrap_or(0);
-        let is_recent = |time: Millis| majority <= time + contacts.timing.lag_ms;
+    /// Derives the lease and the prompt nodes from the grants.
+    pub(super) fn measure(&mut self, record: &RosterRecord, contacts: &Contacts) {
+        let Contacts { now, timing, .. } = *contacts;
+        let granted = self.granted_time(record, 0, contacts);
+        self.majority_time = granted.unwrap_or(0).min(now);
+        self.lease_until = granted.map_or(0, |it| it.saturating_add(timing.lease_ms));
+        // The last node of two keeps its lease only while it keeps running.
+        if contacts.is_last_of_two(&record.roster) || contacts.is_last_of_two(&record.former) {
+            self.lease_until = self.lease_until.min(now + timing.lag_ms);
+        }
+        let is_recent = |time: Millis| self.majority_time <= time + timing.lag_ms;
         // A voter gets time to answer after the election, and after a pause of the home.
         let has_time = |voter: &Voter| match self.silent_home {
             Some((home, heard_at)) if home == *voter => is_recent(heard_at),
-            _ => is_recent(self.accession.at.max(contacts.awake_since)),
+            _ => is_recent(self.elected_at.max(contacts.awake_since)),
         };
-        let granting = self.grants.iter().filter(|(_, it)| is_recent(it.sent_at));
         let voters = record.roster.voters().chain(record.former.voters());
-        let prompt = granting
-            .map(|(voter, _)| *voter)
-            .chain(voters.filter(has_time));
-        prompt.chain([contacts.own]).collect()
+        let granting = self.grants.keys().filter(|it| is_recent(self.grants[it].1));
+        let prompt = voters.filter(has_time).chain(granting.copied());
+        let granted_at = |voter| (voter, self.grants.get(&voter).map_or(0, |it| it.1));
+        self.prompt = prompt.map(granted_at).collect();
+        self.prompt.insert(contacts.own, now);
+    }
+
+    /// Returns the time of sending of the latest renewal that a majority of each roster has granted,
+    /// among the renewals of the records from the `first` on.
+    fn granted_time(&self, record: &RosterRecord, first: u64, node: &Contacts) -> Option<Millis> {
+        let time_of = |voter| {
+            let grant = self.grants.get(&voter).filter(|it| it.0 >= first);
+            let own = (voter == node.own).then_some(Millis::MAX);
+            own.or(grant.map(|it| it.1))
+        };
+        let majority_of = |roster: &Roster| {
+            let mut times: Vec<_> = roster.voters().map(time_of).collect();
+            times.sort_unstable();
+            let alone = node.is_last_of_two(roster).then_some(node.now);
+            alone.or(times[(times.len() - 1) / 2])
+        };
+        majority_of(&record.roster).min(majority_of(&record.former))
     }
 
     /// True if a majority of each roster has granted the record, and has done so lately.
-    fn is_granted(&self, record: &RosterRecord, contacts: &Contacts, now: Millis) -> bool {
-        let time = self.joint_time(record, record.number, contacts, now);
-        time.is_some_and(|it| now < it + contacts.timing.lease_ms)
-    }
-
-    /// True if the record has a change that is now complete.
-    pub(super) fn has_settled_change(
-        &self,
-        record: &RosterRecord,
-        contacts: &Contacts,
-        now: Millis,
-    ) -> bool {
-        record.roster != record.former && self.is_granted(record, contacts, now)
+    pub(super) fn is_granted(&self, record: &RosterRecord, contacts: &Contacts) -> bool {
+        let time = self.granted_time(record, record.number, contacts);
+        time.is_some_and(|it| contacts.now < it.saturating_add(contacts.timing.lease_ms))
     }
 
     /// Completes or begins a change of the roster. Returns false if the home must resign.
@@ -179,17 +107,16 @@ impl Leadership {
         record: &mut RosterRecord,
         contacts: &Contacts,
         site: &Surroundings,
-        now: Millis,
     ) -> bool {
-        if now < self.lease_until(record, contacts, now) {
+        self.measure(record, contacts);
+        let Contacts { now, timing, .. } = *contacts;
+        if now < self.lease_until {
             self.held_at = now;
-        } else if now >= self.held_at.max(contacts.awake_since) + contacts.timing.resign_ms {
-            return false;
         }
-        if !self.is_granted(record, contacts, now) {
-            return true;
+        if !self.is_granted(record, contacts) {
+            return now < self.held_at.max(contacts.awake_since) + timing.resign_ms;
         }
-        let prompt = self.prompt_nodes(record, contacts, now);
+        let prompt = self.prompt.keys().copied().collect();
         if record.roster == record.former {
             record.roster = next_roster(&record.former, &prompt, contacts.own, site);
             record.number += u64::from(record.roster != record.former);
@@ -197,13 +124,10 @@ impl Leadership {
             record.former = record.roster.clone();
             record.number += 1;
         }
-        let is_member = |node: &Address| record.roster.members.iter().any(|it| it.address == *node);
-        record
-            .absent
-            .retain(|it| site.nodes.contains(it) && !is_member(it));
+        let members = record.roster.members.iter().map(|it| it.address).collect();
+        record.absent = &(&record.absent & &site.nodes) - &members;
         let is_voter = |voter: &Voter| record.former.voters().any(|it| it == *voter);
-        self.grants
-            .retain(|voter, _| prompt.contains(voter) || is_voter(voter));
+        (self.grants).retain(|voter, _| prompt.contains(voter) || is_voter(voter));
         true
     }
 }

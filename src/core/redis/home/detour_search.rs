@@ -11,39 +11,26 @@ use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::wire::relay::DetourId;
 
-/// A link must be this old before it is used for a detour (a connection through a third node). The
-/// links of a starting or returning node come up one after another. Without this delay, that node's
-/// peers would open needless detours.
+/// A link must be this old before it carries a detour. The links of a starting or returning node
+/// come up one after another, so its peers would otherwise open needless detours.
 pub const CARRIER_AGE_MS: Millis = 2_000;
 
-/// An attempt to open a detour times out after this time plus two round trips through the third
-/// node.
+/// An attempt times out after this time plus two round trips through the third node.
 const ANSWER_MS: Millis = 1_000;
 
 /// The delay between the answer to one attempt and the next attempt.
 const RETRY_MS: Millis = 100;
 
-/// A peer that can act as the third node of a detour, by relaying frames to the target.
+/// A peer that can be the third node of a detour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DetourPeer {
+pub struct Carrier {
     /// The round trip of a detour through this peer, assuming that the target is near this node.
     pub round_trip_ms: Millis,
     /// The peer.
     pub address: Address,
 }
 
-/// An attempt to open a detour (a connection through a third node), which the caller must make.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DetourAttempt {
-    /// The detour to ask for.
-    pub id: DetourId,
-    /// The third node, which relays the frames.
-    pub via: DetourPeer,
-    /// True for the first attempt since this node lost its connection to the target.
-    pub is_first: bool,
-}
-
-/// The state of this node's attempts to reach one peer through a third node.
+/// The state of this node's attempts to reach one peer.
 #[derive(Debug, Default)]
 struct TargetSearch {
     attempts: usize,
@@ -52,34 +39,24 @@ struct TargetSearch {
     next_at: Millis,
 }
 
-/// Schedules one node's attempts to open detours (connections through a third node) to the peers
-/// that it cannot reach directly.
-#[derive(Debug)]
+/// Schedules one node's attempts to open detours to the peers that it cannot reach directly.
+#[derive(Debug, Default)]
 pub struct DetourSearch {
-    own: Address,
     latest_number: u64,
     targets: BTreeMap<Address, TargetSearch>,
 }
 
 impl DetourSearch {
-    /// Returns the initial state for the node at `own`, with no peer to reach yet.
-    pub fn new(own: Address) -> Self {
-        Self {
-            own,
-            latest_number: 0,
-            targets: BTreeMap::new(),
-        }
-    }
-
-    /// Returns the attempts to make now. `targets` are the members that are up but have no
-    /// connection to this node. `carriers` are the possible third nodes. Attempts for one target
-    /// try the carriers in turn, the nearest first.
+    /// Returns the attempts that `opener` must make now, each with true if it is the first for its
+    /// target. `targets` are the members that are up but have no connection to this node. Attempts
+    /// for one target try the `carriers` in turn, the nearest first.
     pub fn advance(
         &mut self,
+        opener: Address,
         targets: &[Address],
-        mut carriers: Vec<DetourPeer>,
+        mut carriers: Vec<Carrier>,
         now: Millis,
-    ) -> Vec<DetourAttempt> {
+    ) -> Vec<(DetourId, Carrier, bool)> {
         self.targets.retain(|it, _| targets.contains(it));
         carriers.sort_unstable();
         let mut due = Vec::new();
@@ -90,16 +67,12 @@ impl DetourSearch {
             }
             self.latest_number += 1;
             let id = DetourId {
-                opener: self.own,
+                opener,
                 target,
                 number: self.latest_number,
             };
             let via = carriers[search.attempts % carriers.len()];
-            due.push(DetourAttempt {
-                id,
-                via,
-                is_first: search.attempts == 0,
-            });
+            due.push((id, via, search.attempts == 0));
             search.attempts += 1;
             search.pending = Some(id);
             search.next_at = now + ANSWER_MS + 2 * via.round_trip_ms;
@@ -107,15 +80,11 @@ impl DetourSearch {
         due
     }
 
-    /// Records the answer to the attempt `id`. Returns false if that attempt had already ended.
-    /// `has_reached` is true if the third node reached the target. The next attempt then uses the
-    /// same third node.
+    /// Records the answer to the attempt `id`. Returns false if that attempt had already ended. If
+    /// the third node `has_reached` the target, the next attempt uses the same one.
     pub fn finish(&mut self, id: DetourId, has_reached: bool, now: Millis) -> bool {
-        let Some(search) = self
-            .targets
-            .get_mut(&id.target)
-            .filter(|it| it.pending == Some(id))
-        else {
+        let search = self.targets.get_mut(&id.target);
+        let Some(search) = search.filter(|it| it.pending == Some(id)) else {
             return false;
         };
         search.pending = None;
@@ -124,14 +93,10 @@ impl DetourSearch {
         true
     }
 
-    /// Breaks the tie if this node and `opener` ask for a detour to each other at the same time.
-    /// Returns true if this node has an attempt pending and has the lower address, so that this
-    /// node's attempt wins.
-    pub fn prevails_over(&self, opener: Address) -> bool {
-        self.own < opener
-            && self
-                .targets
-                .get(&opener)
-                .is_some_and(|it| it.pending.is_some())
+    /// True if this node's own attempt wins over the peer's attempt `id`. If two nodes ask for a
+    /// detour to each other at the same time, the one with the lower address wins.
+    pub fn prevails_over(&self, id: DetourId) -> bool {
+        let own = self.targets.get(&id.opener);
+        id.target < id.opener && own.is_some_and(|it| it.pending.is_some())
     }
 }

@@ -14,6 +14,9 @@ use crate::core::wire::relay::{Condition, SiteReport};
 /// was merely reset is replaced within this time.
 const RECONNECT_MS: Millis = 250;
 
+/// A peer, and its report.
+type Reported<'a> = (Address, &'a SiteReport);
+
 /// This node's record of one peer's Redis port, and of the connection to that peer.
 #[derive(Debug, Clone, Default)]
 struct SitePeer {
@@ -30,12 +33,12 @@ struct SitePeer {
 /// The other members of the cluster, as one node's Redis port knows them.
 #[derive(Debug, Clone)]
 pub struct SitePeers {
-    own: Address,
+    pub(super) own: Address,
     site: Zone,
     /// `None` before the node's actors have started.
-    topology: Option<Arc<Topology>>,
+    pub(super) topology: Option<Arc<Topology>>,
     /// The other members, including those that are down or away.
-    members: BTreeSet<Address>,
+    pub(super) members: BTreeSet<Address>,
     peers: BTreeMap<Address, SitePeer>,
 }
 
@@ -80,8 +83,8 @@ impl SitePeers {
         }
     }
 
-    /// Keeps a peer that has just lost its link within reach for long enough to open a detour (a
-    /// connection through a third node) with this round trip.
+    /// Keeps a peer that has just lost its link within reach, until a detour with this round trip
+    /// can be open.
     pub fn await_detour(&mut self, peer: Address, round_trip_ms: Millis, now: Millis) {
         if let Some(entry) = self.peers.get_mut(&peer)
             && (entry.current_report(now)).is_some_and(|it| it.condition != Condition::Stopping)
@@ -101,29 +104,25 @@ impl SitePeers {
 impl SitePeers {
     /// Returns the report from the present connection to `peer`.
     pub fn report_of(&self, peer: Address) -> Option<&SiteReport> {
-        self.peers
-            .get(&peer)
-            .filter(|it| it.is_linked)?
-            .report
-            .as_deref()
+        let entry = self.peers.get(&peer).filter(|it| it.is_linked)?;
+        entry.report.as_deref()
     }
 
     /// Iterates over the connected members, each with its report.
-    pub fn linked(&self) -> impl Iterator<Item = (Address, &SiteReport)> {
+    pub fn linked(&self) -> impl Iterator<Item = Reported<'_>> {
         let members = self.members.iter();
         members.filter_map(|it| Some((*it, self.report_of(*it)?)))
     }
 
     /// Iterates over the other nodes of `site` that are connected, or were until a moment ago.
-    pub fn nodes_of(
-        &self,
-        site: &Zone,
-        now: Millis,
-    ) -> impl Iterator<Item = (Address, &SiteReport)> {
-        let members = self.members.iter();
-        members
-            .filter_map(move |it| Some((*it, self.peers.get(it)?.current_report(now)?)))
-            .filter(move |(_, report)| report.member.site == *site)
+    pub fn nodes_of(&self, site: &Zone, now: Millis) -> impl Iterator<Item = Reported<'_>> {
+        let current = move |it: &Address| Some((*it, self.peers.get(it)?.current_report(now)?));
+        let peers = self.members.iter().filter_map(current);
+        peers.filter(move |(_, report)| report.member.site == *site)
+    }
+
+    pub(super) fn reaches(&self, site: &Zone, now: Millis) -> bool {
+        self.nodes_of(site, now).next().is_some()
     }
 
     /// Returns the connected peer that takes commands as the home of `site`, in the latest term.
@@ -142,10 +141,9 @@ impl SitePeers {
         stopping.map(|(address, _)| *address).collect()
     }
 
-    /// True if a linked node will go on serving clients after this one has stopped.
-    pub fn has_staying_peer(&self) -> bool {
-        self.linked()
-            .any(|it| it.1.condition != Condition::Stopping)
+    /// True if `peer` is connected, and has not announced its stop.
+    pub fn stays(&self, peer: Address) -> bool {
+        (self.report_of(peer)).is_some_and(|it| it.condition != Condition::Stopping)
     }
 
     /// True if `peer` has no link to this node, and the cause is not a partition from the peer's
@@ -153,7 +151,7 @@ impl SitePeers {
     /// longer a member.
     pub fn is_gone(&self, peer: Address, site: &Zone) -> bool {
         let is_in_reach = self.site == *site || self.has_link_to(site);
-        self.report_of(peer).is_none() && (is_in_reach || !self.is_member(peer))
+        self.report_of(peer).is_none() && (is_in_reach || !self.members.contains(&peer))
     }
 
     /// Returns the peers that this node reaches only through a third node.
@@ -174,34 +172,18 @@ impl SitePeers {
 
 /// Methods that read the membership.
 impl SitePeers {
-    pub(super) fn own_address(&self) -> Address {
-        self.own
-    }
-
-    pub(super) fn topology(&self) -> Option<&Topology> {
-        self.topology.as_deref()
-    }
-
-    pub(super) fn is_member(&self, node: Address) -> bool {
-        self.members.contains(&node)
-    }
-
-    pub(super) fn cluster_size(&self) -> usize {
-        self.members.len() + 1
-    }
-
     /// Returns the site of `node`, or `None` if the node has no Redis port. A node of unknown site
     /// counts as one of this node's own. This node could otherwise elect itself if it started
     /// before its network.
     fn site_of(&self, node: Address) -> Option<&Zone> {
-        let topology = self.topology()?;
+        let topology = self.topology.as_ref()?;
         let unknown = (!topology.without_port.contains(&node)).then_some(&self.site);
         topology.sites.get(&node).or(unknown)
     }
 
     /// True if this node knows of each member to which site it belongs, or that it has none.
     pub(super) fn knows_all_sites(&self) -> bool {
-        self.topology().is_some_and(|topology| {
+        self.topology.as_ref().is_some_and(|topology| {
             let mut members = self.members.iter();
             members.all(|it| topology.sites.contains_key(it) || topology.without_port.contains(it))
         })
@@ -231,9 +213,9 @@ impl SitePeers {
 
     /// Returns a linked member of `site` whose release has no election.
     pub(super) fn old_node_of(&self, site: &Zone) -> Option<Address> {
-        let links = self.topology()?.versions.iter();
+        let links = self.topology.as_ref()?.versions.iter();
         let mut old = links.filter(|it| *it.1 < PROTOCOL).map(|it| *it.0);
-        old.find(|it| self.is_member(*it) && self.site_of(*it) == Some(site))
+        old.find(|it| self.members.contains(it) && self.site_of(*it) == Some(site))
     }
 }
 

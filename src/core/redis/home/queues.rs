@@ -1,4 +1,4 @@
-//! Routes the commands on keys that one site serves for all sites: global keys, the prefixes of
+//! The rules for the keys that one site serves for all sites: global keys, the prefixes of
 //! `--redis-home`, and job queues (protocol §30). A site serves the queues of an unreachable site
 //! only after an operator has allowed it. That permission is called a *take-over*.
 //!
@@ -6,11 +6,11 @@
 //! Any of these nodes ends the take-over once that node has a link to the other site, or to a third
 //! site with an earlier take-over.
 
-use super::{Homes, NextHop};
+use super::Homes;
 use crate::core::Millis;
 use crate::core::id::{Address, Zone};
 use crate::core::redis::election::LAST_RESORT_MS;
-use crate::core::roles::Assignments;
+use crate::core::roles::{Assignments, KeyHome};
 use crate::core::wire::relay::{SiteReport, Takeover};
 
 /// The reason why this node's site may not take over the job queues of another site. Nothing was
@@ -39,41 +39,78 @@ pub enum TakeoverRefusal {
 }
 
 impl Homes {
-    /// Records the site that the settings name for the global keys, if they name one.
+    /// Records the settings that give keys to a site: the assigned prefixes, and the site of the
+    /// global keys.
     #[must_use]
-    pub fn with_global_site(mut self, site: Option<Zone>) -> Self {
-        self.global_site = site;
+    pub fn with_keys(mut self, assignments: &Assignments, global_site: Option<Zone>) -> Self {
+        let queues = assignments.queues();
+        self.report.queues.roles = queues.map(|it| (it.0.clone(), it.1.to_owned())).collect();
+        self.assignments = assignments.clone();
+        self.global_site = global_site;
         self
     }
 
-    /// Returns the site that serves the global keys. Returns `None` if the cluster has several
-    /// sites, and the settings name none.
-    pub fn global_site(&self) -> Option<&Zone> {
-        let only = || self.peers.outsiders().next().is_none().then(|| self.site());
-        self.global_site.as_ref().or_else(only)
-    }
-
-    /// Returns where a command for keys that are assigned to `site` must run, once it has reached
-    /// the home of this node's own site. A *decision* is a command that no two sites may run
-    /// unaware of each other, such as a pop.
-    pub fn hop_for_assigned(&self, site: &Zone, is_decision: bool, now: Millis) -> NextHop {
-        if let Some(peer) = self.peers.old_node_of(site).filter(|_| is_decision) {
-            NextHop::OldPeer(peer)
-        } else if site != self.site() && self.peers.nodes_of(site, now).next().is_some() {
-            // A site's last node serves until it exits, but not for long enough to answer from afar.
-            let stays = |home: &Address| !self.peers.stopping().contains(home);
-            (self.peers.home_of(site).filter(stays)).map_or(NextHop::Wait, NextHop::To)
-        } else if is_decision && self.awaits_sites_since.is_some() {
-            NextHop::Wait
-        } else {
-            NextHop::Here
+    /// Returns the site that serves `keys`. Returns `None` for global keys if the cluster has
+    /// several sites, and the settings name none.
+    pub fn site_of(&self, keys: KeyHome) -> Option<&Zone> {
+        match keys {
+            KeyHome::Assigned(index) => Some(self.assignments.site(index)),
+            KeyHome::Global if self.global_site.is_some() => self.global_site.as_ref(),
+            KeyHome::Global if self.peers.outsiders().next().is_some() => None,
+            KeyHome::Global | KeyHome::Site | KeyHome::Several => Some(self.site()),
         }
     }
 
-    /// Ends take-overs, and the wait for the other sites after a start or a pause. That wait ends
-    /// once each site's home has told what it wrote as a stand-in, or after [`LAST_RESORT_MS`].
+    /// True if `keys` are the job queues of another site that is unreachable, and this node's site
+    /// has not taken them over.
+    pub fn is_out_of_reach(&self, keys: KeyHome, now: Millis) -> bool {
+        let queue = self.assignments.queue_site(keys);
+        queue.is_some_and(|site| self.lacks_queues_of(site, now))
+    }
+
+    fn lacks_queues_of(&self, site: &Zone, now: Millis) -> bool {
+        let is_taken = self.taken_over().any(|it| it == site);
+        site != self.site() && !self.peers.reaches(site, now) && !is_taken
+    }
+
+    /// Iterates over the sites whose job queues refuse pops. A site may appear more than once.
+    pub fn queues_out_of_reach(&self, now: Millis) -> impl Iterator<Item = &Zone> {
+        let sites = self.assignments.queues().map(|it| it.0);
+        sites.filter(move |it| !self.awaits_sites() && self.lacks_queues_of(it, now))
+    }
+
+    /// True shortly after a start or a pause, while decisions wait for the other sites.
+    pub(super) fn awaits_sites(&self) -> bool {
+        self.started_at.is_none() || self.awaits_sites_since.is_some()
+    }
+
+    /// Records a report from the present connection to `peer`. The nodes of a site share their
+    /// take-overs and their writes as a stand-in, which thus outlast the restart of one node.
+    pub fn receive_report(&mut self, peer: Address, report: SiteReport) {
+        if report.member.site == *self.site() {
+            self.report.stand_ins.merge(&report.stand_ins);
+            for (site, theirs) in &report.queues.takeovers {
+                let own = self.report.queues.takeovers.entry(site.clone());
+                let own = own.or_insert(*theirs);
+                *own = (*own).max(*theirs);
+            }
+        } else {
+            self.foreign_stand_ins.merge(&report.stand_ins);
+        }
+        self.peers.receive(peer, report);
+    }
+
+    /// Ends the take-over of each site that is reachable again, or whose queues a third site took
+    /// over first. Also ends the wait for the other sites, once each site's home has told what it
+    /// wrote as a stand-in, or after [`LAST_RESORT_MS`].
     pub(super) fn review_assigned_keys(&mut self, now: Millis) {
-        self.review_takeovers();
+        let mut takeovers = std::mem::take(&mut self.report.queues.takeovers);
+        for (site, own) in &mut takeovers {
+            let other = self.first_other_takeover(site);
+            let is_second = other.is_some_and(|it| it < (*own, self.site()));
+            own.has_ended |= is_second || self.peers.has_link_to(site);
+        }
+        self.report.queues.takeovers = takeovers;
         let Some(since) = self.awaits_sites_since else {
             return;
         };
@@ -87,14 +124,6 @@ impl Homes {
         }
     }
 
-    /// Records which of `assignments` are queues, for this node's report to its peers.
-    #[must_use]
-    pub fn with_queues(mut self, assignments: &Assignments) -> Self {
-        let queues = assignments.queues();
-        self.report.queues.roles = queues.map(|it| (it.0.clone(), it.1.to_owned())).collect();
-        self
-    }
-
     /// Lets this node's site serve the queues of `site`, until `site` is within reach again.
     ///
     /// # Errors
@@ -105,7 +134,7 @@ impl Homes {
         if roles.iter().all(|it| it.0 != *site) {
             return Err(TakeoverRefusal::NoQueue(site.clone()));
         }
-        if self.report.member.site == *site {
+        if self.site() == site {
             return Err(TakeoverRefusal::OwnSite(site.clone()));
         }
         if let Some((peer, _)) = self.peers.linked().find(|it| it.1.queues.roles != *roles) {
@@ -127,91 +156,25 @@ impl Homes {
         Ok(())
     }
 
-    /// Merges a peer's take-overs (permissions to serve another site's job queues) into this node's
-    /// take-overs. Does nothing unless the peer is in the same site.
-    pub(super) fn merge_takeovers(&mut self, peer: &SiteReport) {
-        if peer.member.site != *self.site() {
-            return;
-        }
-        for (site, theirs) in &peer.queues.takeovers {
-            let own = self.report.queues.takeovers.entry(site.clone());
-            own.and_modify(|it| *it = (*it).max(*theirs))
-                .or_insert(*theirs);
-        }
-    }
-
-    /// Stops serving the job queues of each site that is reachable again, or whose queues a third
-    /// site took over first.
-    fn review_takeovers(&mut self) {
-        let ending = self.taken_over().filter(|site| {
-            let own = (
-                self.report.queues.takeovers[*site],
-                &self.report.member.site,
-            );
-            self.peers.has_link_to(site)
-                || self.first_other_takeover(site).is_some_and(|it| it < own)
-        });
-        for site in ending.cloned().collect::<Vec<_>>() {
-            let takeover = self.report.queues.takeovers.entry(site);
-            takeover.and_modify(|it| it.has_ended = true);
-        }
-    }
-
-    /// Iterates over the other sites whose job queues this node's site currently has permission to
-    /// serve.
+    /// Iterates over the sites whose job queues this node's site has taken over.
     pub fn taken_over(&self) -> impl Iterator<Item = &Zone> {
         let takeovers = self.report.queues.takeovers.iter();
         takeovers.filter(|it| !it.1.has_ended).map(|it| it.0)
     }
 
-    /// True if every connected node of this site reports the same take-overs (permissions to serve
-    /// another site's job queues) as this node.
+    /// True if every connected node of this site reports the same take-overs as this node.
     pub fn are_takeovers_shared(&self) -> bool {
-        let mut peers = self
-            .peers
-            .linked()
-            .filter(|it| it.1.member.site == *self.site());
-        peers.all(|it| it.1.queues.takeovers == self.report.queues.takeovers)
+        let mut peers = self.peers.linked().map(|it| it.1);
+        let own = &self.report.queues.takeovers;
+        peers.all(|it| it.member.site != *self.site() || it.queues.takeovers == *own)
     }
 
-    /// True if the job queues of `site` are unavailable: `site` is another site, none of that
-    /// site's nodes is reachable, and this node's site has not taken the queues over.
-    pub fn is_queue_out_of_reach(&self, site: &Zone, now: Millis) -> bool {
-        self.report.member.site != *site
-            && self.peers.nodes_of(site, now).next().is_none()
-            && self.taken_over().all(|it| it != site)
-    }
-
-    /// Iterates over the sites whose job queues are [unavailable](NextHop::OutOfReach). A site may
-    /// appear more than once.
-    pub fn queues_out_of_reach(&self, now: Millis) -> impl Iterator<Item = &Zone> {
-        let sites = self.report.queues.roles.iter().map(|it| &it.0);
-        sites.filter(move |it| self.hop_without_queue(it, now) == Some(NextHop::OutOfReach))
-    }
-
-    /// Returns what happens to a command for a job queue of `site` if that queue is unavailable.
-    /// Returns `None` if the queue is available. Shortly after a start or a pause, the command waits
-    /// for links to come up.
-    pub fn hop_without_queue(&self, site: &Zone, now: Millis) -> Option<NextHop> {
-        let hop = if self.started_at.is_none() || self.awaits_sites_since.is_some() {
-            NextHop::Wait
-        } else {
-            NextHop::OutOfReach
-        };
-        self.is_queue_out_of_reach(site, now).then_some(hop)
-    }
-
-    /// Finds another reachable site that has taken over the job queues of the site `lost`, and
-    /// returns that take-over and the name of that site. If several sites have active take-overs,
-    /// returns the earliest.
+    /// Returns the earliest take-over of `lost` by another reachable site, and that site's name.
     fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
-        let others = self
-            .peers
-            .linked()
-            .filter(|it| it.1.member.site != *self.site());
-        others
-            .filter_map(|(_, it)| Some((*it.queues.takeovers.get(lost)?, &it.member.site)))
-            .filter(|it| !it.0.has_ended)
+        let reports = self.peers.linked().map(|it| it.1);
+        reports
+            .filter_map(|it| Some((*it.queues.takeovers.get(lost)?, &it.member.site)))
+            .filter(|(takeover, site)| !takeover.has_ended && *site != self.site())
             .min()
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{REDIS_VERSION, eviction_policy};
-use crate::metrics::{cpu_seconds, resident_memory};
+use crate::metrics::{Unlabelled, cpu_seconds, resident_memory};
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::keyspace::names::Database;
@@ -112,7 +112,7 @@ fn server(context: &Context, text: &mut InfoText) {
     let data_port = &context.store.handle().metrics().redis_port;
     let port = match context.port.site.sentinel_port {
         Some(port) if context.client.is_at_sentinel => port.into(),
-        _ => data_port.with_label_values::<&str>(&[]).get(),
+        _ => data_port.series().get(),
     };
     text.field("redis_version", REDIS_VERSION);
     text.field("redis_mode", mode(context));

@@ -10,7 +10,7 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep};
 
-use super::outbox::Outbox;
+use super::Outbox;
 use crate::budget::Reservation;
 use crate::core::id::{Address, Key};
 use crate::core::redis::waiters::{BlockedClients, ListingId, Supply, WaiterId};
@@ -82,8 +82,8 @@ impl<'a> WaiterTable<'a> {
     /// Removes the waiters of the peers whose connections have ended, and does the periodic work.
     pub(super) fn tick(&mut self) {
         let outbox = self.outbox;
-        self.waiting
-            .retain_nodes(|it| it == outbox.own_address || outbox.channel_to(it).is_some());
+        let is_linked = |it| it == outbox.own_address || outbox.site.channel_to(it).is_some();
+        self.waiting.retain_nodes(is_linked);
         let effects = self.waiting.tick(self.now());
         self.wake(effects.woken);
         self.follow(Vec::new(), effects.dropped);
@@ -152,11 +152,8 @@ async fn supply(executor: &Executor, key: &Key) -> Result<Option<Supply>, Servic
     let ask = async |query: KeyQuery| {
         let query = KvsOperation::Query(key.clone(), query.into());
         let response = store.kvs(&query, &mut Caller::default()).await?;
-        Ok::<_, ServiceError>(
-            response
-                .value
-                .and_then(|it| Answer::split(&it.value).next()),
-        )
+        let value = response.value;
+        Ok::<_, ServiceError>(value.and_then(|it| Answer::split(&it.value).next()))
     };
     let Some(outline) = ask(KeyQuery::Outline).await? else {
         return Ok(None);

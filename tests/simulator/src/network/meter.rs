@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use causet::core::id::Address;
 use causet::core::wire::link::{Frame, FrameDecoder, Hello};
-use causet::core::wire::relay::{RelayFrame, RelayResponse, decode_head};
+use causet::core::wire::relay::{MessageKind, RelayFrame, RelayResponse, decode_head};
 
 /// The results of all meters.
 #[derive(Debug, Default)]
@@ -51,7 +51,9 @@ impl LinkMeter {
                         sizes.insert(sender, self.table_bytes + it.progress.len());
                     }
                 }
-                Frame::Relay(RelayFrame::Response(chunk)) if chunk.offset == 0 => {
+                Frame::Relay(RelayFrame::Chunk(MessageKind::Response, chunk))
+                    if chunk.offset == 0 =>
+                {
                     if let Some(all) = &mut seen.relayed_replies
                         && let Some((_, replies)) = decode_head::<RelayResponse>(&chunk.bytes)
                     {

@@ -64,8 +64,10 @@ impl Home {
             is_resharding: false,
             stable: Timestamp::ZERO,
         };
+        let mut confirmations = Confirmations::new(voter(1), 7, LAG_MS, facts.clone());
+        confirmations.review(facts.clone(), 0);
         Self {
-            confirmations: Confirmations::new(voter(1), 7, LAG_MS, facts.clone(), 0),
+            confirmations,
             facts,
             now: 0,
             silent: BTreeSet::new(),

@@ -35,7 +35,7 @@ fn the_invitation_carries_the_homes_clock() {
     let clock = network.clock(home);
     network.hand_over(home, heir);
     network.await_successor(home, TICK_MS);
-    assert!(network.accession(heir).clock > clock);
+    assert!(network.leadership(heir).first_clock > clock);
 }
 
 #[test]

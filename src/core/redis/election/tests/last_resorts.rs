@@ -19,7 +19,7 @@ fn starting_without(site_size: u16, outsiders: u16, down: &[u16]) -> Network {
 fn a_site_of_one_node_has_its_home_at_the_first_tick() {
     let mut network = starting_without(1, 2, &[2, 3]);
     network.until(TICK_MS, |it| it.has_roster(&[1], None));
-    assert!(network.accession(1).must_catch_up);
+    assert!(network.leadership(1).must_catch_up);
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn a_unanimous_vote_needs_no_wait_and_its_winner_fetches_from_all() {
     let mut network = Network::starting(3, 0);
     network.until(LAG_MS, |it| it.holder().is_some());
     let home = network.home();
-    assert_eq!(network.accession(home).sources, network.voters(&[1, 2, 3]));
+    assert_eq!(network.leadership(home).sources, network.voters(&[1, 2, 3]));
     assert!(network.record(home).absent.is_empty());
 }
 
@@ -58,7 +58,7 @@ fn most_nodes_choose_a_home_after_a_long_silence_and_name_the_absent_one() {
     network.throughout(LAST_RESORT_MS - STEP_MS, |it| it.holder().is_none());
     network.until(RESIGN_MS, |it| it.has_roster(&[1, 2], None));
     let home = network.home();
-    assert_eq!(network.accession(home).sources, network.voters(&[1, 2]));
+    assert_eq!(network.leadership(home).sources, network.voters(&[1, 2]));
     assert_eq!(network.record(home).absent, BTreeSet::from([address(3)]));
     network.restart(3);
     network.until(RESIGN_MS, Network::is_whole);

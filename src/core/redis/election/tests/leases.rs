@@ -49,7 +49,7 @@ fn a_lease_counts_from_the_sending_of_a_renewal() {
     }
     network.pass(2_000);
     network.throughout(1_000, |it| {
-        let until = it.node(home).election.lease_until(it.now);
+        let until = it.node(home).lease_until();
         (it.now + 1..it.now - 800 + LEASE_MS).contains(&until)
     });
 }
@@ -99,7 +99,7 @@ fn a_woken_home_has_no_lease_and_follows_its_successor() {
     let home = network.home();
     network.node_mut(home).process = Process::Frozen;
     let successor = network.await_successor(home, FAILOVER_MS);
-    assert!(network.node(home).election.lease_until(network.now) <= network.now);
+    assert!(network.node(home).lease_until() <= network.now);
     network.node_mut(home).process = Process::Running;
     network.throughout(1_000, |it| it.holder() == Some(successor));
     assert!(!network.is_in_office(home) && network.is_whole());
@@ -113,7 +113,7 @@ fn a_home_that_has_slept_for_long_begins_a_new_term_and_catches_up() {
     network.pass(LAST_RESORT_MS);
     network.node_mut(1).process = Process::Running;
     network.pass(TICK_MS);
-    assert!(network.term(1) > term && network.accession(1).must_catch_up);
+    assert!(network.term(1) > term && network.leadership(1).must_catch_up);
 }
 
 #[test]
@@ -138,13 +138,9 @@ fn of_two_homes_the_later_term_stays_and_then_the_later_roster_or_address() {
         let mut record = network.record(2).clone();
         record.term = record.term.strict_add_signed(terms);
         record.number = record.number.strict_add_signed(changes);
-        let renewal = ElectionMessage::Renewal {
-            record,
-            sent_at: network.now,
-            clock: network.clock(rival),
-        };
+        let renewal = ElectionMessage::Renewal(record, network.clock(rival), network.now);
         let answers = network.tell(rival, 2, renewal);
-        let is_granted = matches!(answers[..], [(_, ElectionMessage::Grant { .. })]);
+        let is_granted = matches!(answers[..], [(_, ElectionMessage::Grant(..))]);
         assert_eq!(
             is_granted, does_rival_stay,
             "{terms} {changes} {is_greater}"

@@ -7,7 +7,7 @@ use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Generation;
-use crate::core::redis::election::{Accession, Election, Outgoing, Surroundings, Timing};
+use crate::core::redis::election::{Election, Leadership, Outgoing, Surroundings, Timing};
 use crate::core::redis::home::TICK_MS;
 use crate::core::testing::member;
 use crate::core::wire::election::{ElectionMessage, PollKind, RosterRecord, Term, Vote, Voter};
@@ -49,8 +49,6 @@ pub(super) struct Node {
     pub(super) has_writes: bool,
     pub(super) is_stopping: bool,
     pub(super) clock_ahead_ms: u64,
-    /// The lease as of the node's last event, which is what its commands see.
-    lease_until: Millis,
 }
 
 impl Node {
@@ -66,8 +64,12 @@ impl Node {
             has_writes: true,
             is_stopping: false,
             clock_ahead_ms: 0,
-            lease_until: 0,
         }
+    }
+
+    /// Returns the end of the lease as of the node's last event, which is what its commands see.
+    pub(super) fn lease_until(&self) -> Millis {
+        self.election.leadership().map_or(0, |it| it.lease_until)
     }
 }
 
@@ -187,8 +189,8 @@ impl Network {
     }
 
     pub(super) fn hand_over(&mut self, home: u16, heir: u16) {
-        self.act(home, |election, site, now| {
-            election.hand_over(address(heir), site.clock, now)
+        self.act(home, |election, site, _| {
+            Vec::from_iter(election.hand_over(address(heir), site.clock))
         });
     }
 
@@ -202,17 +204,13 @@ impl Network {
         let sender = self.node(from).voter;
         let site = self.surroundings(to);
         let now = self.now;
-        (self.node_mut(to).election).receive(sender, message, &site, now)
+        (self.node_mut(to).election).receive(sender, message, site, now)
     }
 
     /// Returns the answer of `voter` to a poll that `candidate` makes with its present record.
     pub(super) fn poll(&mut self, candidate: u16, voter: u16, term: Term, kind: PollKind) -> Vote {
         let version = self.record(candidate).version();
-        let poll = ElectionMessage::Poll {
-            term,
-            kind,
-            version,
-        };
+        let poll = ElectionMessage::Poll(term, kind, version);
         match &self.tell(candidate, voter, poll)[..] {
             [(_, ElectionMessage::Vote(vote))] => vote.clone(),
             answers => panic!("{answers:?} is not one vote"),
@@ -257,13 +255,12 @@ impl Network {
     fn act(
         &mut self,
         number: u16,
-        event: impl FnOnce(&mut Election, &Surroundings, Millis) -> Vec<Outgoing>,
+        event: impl FnOnce(&mut Election, Surroundings, Millis) -> Vec<Outgoing>,
     ) {
         let site = self.surroundings(number);
         let now = self.now;
         let node = self.node_mut(number);
-        let messages = event(&mut node.election, &site, now);
-        node.lease_until = node.election.lease_until(now);
+        let messages = event(&mut node.election, site, now);
         let sender = node.voter;
         for (receiver, message) in messages {
             for (peer, node) in &self.nodes {
@@ -319,8 +316,8 @@ impl Network {
         self.node(node).election.leadership().is_some()
     }
 
-    pub(super) fn accession(&self, node: u16) -> &Accession {
-        self.node(node).election.leadership().unwrap().accession()
+    pub(super) fn leadership(&self, node: u16) -> &Leadership {
+        self.node(node).election.leadership().unwrap()
     }
 
     pub(super) fn term(&self, node: u16) -> Term {
@@ -361,7 +358,7 @@ impl Network {
     }
 
     fn holders(&self) -> impl Iterator<Item = u16> {
-        let holds = |it: &Node| it.process != Process::Down && self.now < it.lease_until;
+        let holds = |it: &Node| it.process != Process::Down && self.now < it.lease_until();
         let holders = self.nodes.iter().filter(move |(_, it)| holds(it));
         holders.map(|(number, _)| *number)
     }

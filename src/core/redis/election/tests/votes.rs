@@ -14,9 +14,9 @@ fn a_member_succeeds_a_crashed_home_once_the_promises_have_ended() {
     network.throughout(PROMISE_MS - TICK_MS - STEP_MS, |it| it.holder().is_none());
     let successor = network.await_successor(home, LAG_MS);
     assert_eq!(network.term(successor), term + 1);
-    let accession = network.accession(successor);
-    assert_eq!(accession.sources, network.voters(&[1, 2, 3]));
-    assert!(!accession.must_catch_up);
+    let leadership = network.leadership(successor);
+    assert_eq!(leadership.sources, network.voters(&[1, 2, 3]));
+    assert!(!leadership.must_catch_up);
     // The former home has been silent for long enough, and gets no further time to answer.
     network.until(2 * TICK_MS, |it| it.has_roster(&[second, third], None));
     assert!(network.record(successor).absent.is_empty());
@@ -112,5 +112,5 @@ fn the_new_homes_timestamps_begin_above_the_clock_of_the_former_home() {
     network.until(FAILOVER_MS, |it| it.holder().is_none());
     let last_under_lease = network.clock(home);
     let successor = network.await_successor(home, FAILOVER_MS);
-    assert!(network.accession(successor).clock > last_under_lease);
+    assert!(network.leadership(successor).first_clock > last_under_lease);
 }

@@ -1,29 +1,30 @@
 //! The keys that one site serves for all sites.
 
-use super::node::{Node, address, report, zone};
+use super::node::{EAST_KEYS, Node, WEST_KEYS, WEST_QUEUE, address, assignments, report, zone};
 use crate::core::redis::election::LAST_RESORT_MS;
-use crate::core::redis::home::{NextHop, TICK_MS};
+use crate::core::redis::home::{Place, TICK_MS};
+use crate::core::roles::KeyHome;
 use crate::core::wire::relay::Takeover;
 
-/// Returns the hops of a plain command and of a decision, for keys of `site`.
-fn hops(node: &Node, site: &str) -> [NextHop; 2] {
-    [false, true].map(|it| node.homes.hop_for_assigned(&zone(site), it, node.now))
+/// Returns the places of a plain command and of a decision.
+fn places(node: &Node, keys: KeyHome) -> [Place; 2] {
+    [false, true].map(|it| node.homes.place(keys, it, node.now))
 }
 
 #[test]
 fn a_home_stands_in_for_another_site_only_while_that_is_out_of_reach() {
     let mut node = Node::home();
     node.pass(LAST_RESORT_MS);
-    assert_eq!(hops(&node, "west"), [NextHop::Here; 2]);
+    assert_eq!(places(&node, WEST_KEYS), [Place::Here; 2]);
     node.link(3, report("west", None));
-    assert_eq!(hops(&node, "west"), [NextHop::Wait; 2]);
+    assert_eq!(places(&node, WEST_KEYS), [Place::Wait; 2]);
     node.link(3, report("west", Some(1)));
-    assert_eq!(hops(&node, "west"), [NextHop::To(address(3)); 2]);
-    assert_eq!(hops(&node, "east"), [NextHop::Here; 2]);
+    assert_eq!(places(&node, WEST_KEYS), [Place::OtherSite(address(3)); 2]);
+    assert_eq!(places(&node, EAST_KEYS), [Place::Here; 2]);
     node.unlink(3);
-    assert_eq!(hops(&node, "west"), [NextHop::Wait; 2]);
+    assert_eq!(places(&node, WEST_KEYS), [Place::Wait; 2]);
     node.pass(3 * TICK_MS);
-    assert_eq!(hops(&node, "west"), [NextHop::Here; 2]);
+    assert_eq!(places(&node, WEST_KEYS), [Place::Here; 2]);
 }
 
 #[test]
@@ -31,9 +32,9 @@ fn a_started_home_decides_on_assigned_keys_once_it_has_heard_the_other_sites_hom
     let mut node = Node::home();
     node.link(3, report("west", None));
     node.pass(LAST_RESORT_MS / 2);
-    assert_eq!(hops(&node, "east"), [NextHop::Here, NextHop::Wait]);
+    assert_eq!(places(&node, EAST_KEYS), [Place::Here, Place::Wait]);
     node.link(3, report("west", Some(1)));
-    assert_eq!(hops(&node, "east"), [NextHop::Here; 2]);
+    assert_eq!(places(&node, EAST_KEYS), [Place::Here; 2]);
 }
 
 #[test]
@@ -46,13 +47,13 @@ fn a_node_that_wakes_before_its_link_awaits_the_site_that_it_had_heard() {
         }
         node.now += 5_000;
         node.pass(TICK_MS);
-        assert_eq!(hops(&node, "east")[1] == NextHop::Wait, has_heard);
+        assert_eq!(places(&node, EAST_KEYS)[1] == Place::Wait, has_heard);
         node.unlink(3);
         node.pass(LAST_RESORT_MS - TICK_MS);
-        assert_eq!(hops(&node, "east")[1] == NextHop::Wait, has_heard);
-        assert_eq!(node.hop(), NextHop::Here);
+        assert_eq!(places(&node, EAST_KEYS)[1] == Place::Wait, has_heard);
+        assert_eq!(node.place(), Place::Here);
         node.pass(TICK_MS);
-        assert_eq!(hops(&node, "east"), [NextHop::Here; 2]);
+        assert_eq!(places(&node, EAST_KEYS), [Place::Here; 2]);
     }
 }
 
@@ -64,9 +65,12 @@ fn global_keys_belong_to_the_named_site_or_else_to_the_only_one() {
         ("west", Some("west"), Some("west")),
     ] {
         let mut node = Node::knowing(&[(2, "east"), (3, other)]);
-        node.homes = node.homes.with_global_site(named.map(zone));
+        node.homes = node.homes.with_keys(&assignments(), named.map(zone));
         node.pass(TICK_MS);
-        assert_eq!(node.homes.global_site(), expected.map(zone).as_ref());
+        assert_eq!(
+            node.homes.site_of(KeyHome::Global),
+            expected.map(zone).as_ref()
+        );
     }
 }
 
@@ -74,7 +78,7 @@ fn global_keys_belong_to_the_named_site_or_else_to_the_only_one() {
 fn a_take_over_and_its_end_spread_only_within_their_site() {
     let mut node = Node::knowing(&[(2, "east"), (3, "north")]);
     node.pass(LAST_RESORT_MS + TICK_MS);
-    let mut hop_after = |peer, site, has_ended| {
+    let mut is_barred_after = |peer, site, has_ended| {
         let mut report = report(site, None);
         let takeover = Takeover {
             began_ms: 5,
@@ -83,10 +87,10 @@ fn a_take_over_and_its_end_spread_only_within_their_site() {
         report.queues.takeovers.insert(zone("west"), takeover);
         node.link(peer, report);
         node.unlink(peer);
-        node.homes.hop_without_queue(&zone("west"), node.now)
+        node.homes.is_out_of_reach(WEST_QUEUE, node.now)
     };
-    assert_eq!(hop_after(3, "north", false), Some(NextHop::OutOfReach));
-    assert_eq!(hop_after(2, "east", false), None);
-    assert_eq!(hop_after(2, "east", true), Some(NextHop::OutOfReach));
-    assert_eq!(hop_after(2, "east", false), Some(NextHop::OutOfReach));
+    assert!(is_barred_after(3, "north", false));
+    assert!(!is_barred_after(2, "east", false));
+    assert!(is_barred_after(2, "east", true));
+    assert!(is_barred_after(2, "east", false));
 }

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::{Address, Zone};
-use crate::core::redis::home::{Homes, NextHop, TICK_MS};
+use crate::core::redis::home::{Homes, Place, TICK_MS};
 use crate::core::replica::ReplicaHealth;
+use crate::core::roles::{Assignments, KeyHome};
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::Topology;
 use crate::core::testing::{member, writer};
 use crate::core::wire::election::Term;
-use crate::core::wire::relay::{Condition, QueueReport, SiteMember, SiteReport};
+use crate::core::wire::relay::{Condition, SiteMember, SiteReport};
 
 pub(super) fn address(node: u16) -> Address {
     member(node).address()
@@ -20,6 +21,17 @@ pub(super) fn address(node: u16) -> Address {
 
 pub(super) fn zone(name: &str) -> Zone {
     name.parse().unwrap()
+}
+
+pub(super) const EAST_QUEUE: KeyHome = KeyHome::Assigned(0);
+pub(super) const WEST_QUEUE: KeyHome = KeyHome::Assigned(1);
+pub(super) const EAST_KEYS: KeyHome = KeyHome::Assigned(2);
+pub(super) const WEST_KEYS: KeyHome = KeyHome::Assigned(3);
+
+/// Gives a queue and a prefix of `--redis-home` to each of east and west.
+pub(super) fn assignments() -> Assignments {
+    let of_both = |kind| ["east", "west"].map(|it| (zone(it), format!("{kind}/{it}")));
+    Assignments::new(of_both("keys")).with_queues(of_both("queue"))
 }
 
 fn settings(site: &str) -> SiteMember {
@@ -33,13 +45,10 @@ fn settings(site: &str) -> SiteMember {
 /// Returns the report of a healthy node of `site`, which is its home if it has a term.
 pub(super) fn report(site: &str, home_term: Option<Term>) -> SiteReport {
     SiteReport {
-        member: settings(site),
         run: writer(2).generation,
         condition: Condition::Healthy,
         home_term,
-        steady: BTreeSet::new(),
-        has_long_span: false,
-        queues: QueueReport::default(),
+        ..SiteReport::starting(settings(site))
     }
 }
 
@@ -54,7 +63,7 @@ impl Node {
     /// Returns a node before its first tick, which knows the sites of the given members.
     pub(super) fn knowing(sites: &[(u16, &str)]) -> Self {
         Self {
-            homes: Homes::new(address(1), settings("east"), 1_000),
+            homes: Homes::new(address(1), settings("east"), 1_000).with_keys(&assignments(), None),
             health: ReplicaHealth {
                 generation: writer(1).generation,
                 clock: Timestamp::from_ms(1_000_000),
@@ -81,9 +90,9 @@ impl Node {
     pub(super) fn home() -> Self {
         let mut node = Self::knowing(&[(2, "west"), (3, "west")]);
         node.pass(TICK_MS);
-        let (term, _) = node.homes.accession().unwrap();
+        let term = node.homes.own_term().unwrap();
         node.step(|homes, _| homes.begin_serving(term));
-        assert_eq!(node.hop(), NextHop::Here);
+        assert_eq!(node.place(), Place::Here);
         node
     }
 
@@ -115,7 +124,7 @@ impl Node {
         self.step(|homes, now| homes.peers.disconnect(address(peer), now));
     }
 
-    pub(super) fn hop(&self) -> NextHop {
-        self.homes.next_hop(self.now)
+    pub(super) fn place(&self) -> Place {
+        self.homes.place(KeyHome::Site, true, self.now)
     }
 }
