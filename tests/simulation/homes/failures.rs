@@ -35,6 +35,32 @@ fn a_home_that_freezes_under_its_own_clients_repeats_no_job_and_no_number() {
 }
 
 #[test]
+fn a_home_that_freezes_within_a_pipeline_repeats_no_job_and_no_number() {
+    run(async {
+        let site = Sites::with_queue(freezing(&[3])).await;
+        let jobs: Vec<String> = (1..=100).map(|it| format!("job{it}")).collect();
+        site.call(0, &format!("RPUSH jobs {}", jobs.join(" ")))
+            .await;
+        let pipeline = ["LPOP jobs; INCR n"; 10].join("; ");
+        let before = site.call(0, &pipeline).await;
+        let freeze = async {
+            tokio::task::yield_now().await;
+            let time = Duration::from_millis(2_500);
+            site.network.pause(site.address(0), time);
+            sleep_ms(2_000).await;
+            site.call(1, &pipeline).await
+        };
+        let (woken, successor) = join!(site.call(0, &pipeline), freeze);
+        let replies = [before, woken, successor].join("; ");
+        let mut seen = BTreeSet::new();
+        for reply in replies.split("; ").filter(|it| !it.starts_with('-')) {
+            assert!(seen.insert(reply), "{reply} is repeated: {replies}");
+        }
+        assert!(seen.len() >= 40, "{replies}");
+    });
+}
+
+#[test]
 fn a_command_that_has_waited_at_a_frozen_home_does_not_overwrite_the_lock_of_its_successor() {
     run(async {
         let site = Sites::settled(freezing(&[3])).await;
