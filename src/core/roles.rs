@@ -46,7 +46,7 @@ impl KeyRoles {
         is_redis_key(key)
     }
 
-    /// Returns which home (node that runs Redis commands) must run a command with these keys.
+    /// Returns which home must run a command with these keys.
     pub fn home_of<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> KeyHome {
         let home = |key| match self.assignments.index_of(key) {
             Some(index) => KeyHome::Assigned(index),

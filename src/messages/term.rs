@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
+use tokio::task::yield_now;
 
 use super::relay_channel::RelayChannel;
 use crate::core::Millis;
@@ -31,6 +32,10 @@ const MARKS_MAX: usize = 250_000;
 /// applied.
 const LINGER_MS: Millis = 10_000;
 
+/// A request to confirm writes lets the thread's other work run this many times first. A busy home
+/// thus asks about more writes at once, and an idle one loses only microseconds.
+const GATHERING_TURNS: usize = 8;
+
 /// One term of this node as the home.
 #[derive(Debug)]
 pub struct HomeTerm {
@@ -41,6 +46,8 @@ pub struct HomeTerm {
     lease_until: AtomicU64,
     /// True while some key is marked, so that a read without marks needs no lock.
     has_marks: AtomicBool,
+    /// Signals that a request to confirm writes may be due, or that the term has ended.
+    changed: Notify,
     state: Mutex<TermState>,
 }
 
@@ -65,6 +72,7 @@ impl HomeTerm {
             clock,
             lease_until: AtomicU64::new(0),
             has_marks: AtomicBool::new(false),
+            changed: Notify::new(),
             state: Mutex::new(TermState {
                 confirmations,
                 channels: BTreeMap::new(),
@@ -116,12 +124,26 @@ impl HomeTerm {
         state.has_ended = true;
         state.replies.clear();
         state.channels.clear();
+        self.changed.notify_one();
     }
 
-    /// Sends the requests that are due, and lets the confirmed replies leave.
+    /// Asks the peers to confirm writes whenever that is due, until the term ends.
+    pub(crate) async fn ask_peers(self: Arc<Self>) {
+        while !self.state.lock().has_ended {
+            self.changed.notified().await;
+            let is_awaited = !self.state.lock().replies.is_empty();
+            for _ in (0..GATHERING_TURNS).filter(|_| is_awaited) {
+                yield_now().await;
+            }
+            let mut state = self.state.lock();
+            let requests = state.confirmations.next_requests(self.clock.now());
+            state.send(requests);
+        }
+    }
+
+    /// Lets the confirmed replies leave, and has the next requests sent.
     fn advance(&self, state: &mut TermState) {
-        let requests = state.confirmations.next_requests(self.clock.now());
-        state.send(requests);
+        self.changed.notify_one();
         if self.has_lease() {
             let is_due = |it: &mut (Clock, _)| state.confirmations.covers(&it.0);
             for (_, reply) in state.replies.extract_if(.., is_due) {
@@ -162,8 +184,7 @@ impl HomeTerm {
                 return Err(InDoubt);
             }
             let writes = writes(&mut state.confirmations)?;
-            let requests = state.confirmations.next_requests(self.clock.now());
-            state.send(requests);
+            self.changed.notify_one();
             if self.has_lease() && state.confirmations.covers(&writes) {
                 return Ok(());
             }

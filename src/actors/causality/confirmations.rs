@@ -1,5 +1,4 @@
-//! Tells a home (the node that runs a site's Redis commands) when this replica has the writes for
-//! which the home's replies wait (protocol §27).
+//! Tells a home when this replica has the writes for which its replies wait (protocol §27).
 
 use std::time::Duration;
 

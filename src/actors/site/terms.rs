@@ -49,6 +49,7 @@ impl Terms {
             let lag_ms = homes.timing.lag_ms;
             let confirmations = Confirmations::new(homes.own(), number, lag_ms, facts.clone());
             let term = Arc::new(HomeTerm::new(number, confirmations, parts.clock));
+            actix_rt::spawn(term.clone().ask_peers());
             port.tell(SiteEvent::TermBegan(term.clone()));
             term
         });

@@ -79,6 +79,8 @@ pub struct Surroundings {
     pub may_stand: bool,
     /// True while this node has a link to a node of the site whose release has no election.
     pub hears_old_home: bool,
+    /// True while this node keeps its own links closed, so that its peers' silence proves nothing.
+    pub is_deaf: bool,
     /// This node's hybrid logical clock.
     pub clock: Timestamp,
     /// The nodes that must leave the roster, because they stop or confirm writes too slowly.
@@ -230,7 +232,7 @@ impl Election {
     }
 
     fn begin_event(&mut self, site: Surroundings, now: Millis) {
-        let pause_ms = self.contacts.advance(now);
+        let pause_ms = self.contacts.advance(now, site.is_deaf);
         if site.hears_old_home {
             self.contacts.hear_home(None, Timestamp::ZERO);
         }

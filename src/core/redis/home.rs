@@ -205,6 +205,7 @@ impl Homes {
             facts = self.surroundings();
         }
         facts.hears_old_home = self.peers.old_node_of(site).is_some();
+        facts.is_deaf = self.health.is_disk_hung;
         let first = Election::new(self.own(), self.timing, started_at);
         let election = self.elections.entry(site.clone()).or_insert(first);
         let messages = event(election, facts).into_iter();

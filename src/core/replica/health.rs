@@ -31,6 +31,8 @@ pub struct ReplicaHealth {
     pub disk_wait_ms: Millis,
     /// True if the disk has no room for a client's value.
     pub is_disk_full: bool,
+    /// True while the disk hangs. The node has then closed its links.
+    pub is_disk_hung: bool,
     /// The timestamp of the node's latest write; zero if the node's current writer identity has
     /// made none.
     pub last_written: Timestamp,
@@ -55,6 +57,7 @@ impl Default for ReplicaHealth {
             dialling: BTreeSet::new(),
             disk_wait_ms: 0,
             is_disk_full: false,
+            is_disk_hung: false,
             last_written: Timestamp::ZERO,
             is_in_long_span: false,
             is_cooling: false,

@@ -7,8 +7,7 @@ use super::error::CommandError;
 use crate::core::request::ClientRefusal;
 use crate::service::ServiceError;
 
-/// The way in which a command has failed to reach its home (the node that must run it), or a
-/// replica of the command's keys.
+/// The way in which a command has failed to reach its home, or a replica of its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outage {
     /// The command was sent but got no answer, so the command may have run.

@@ -49,8 +49,8 @@ pub(crate) struct SiteState {
 #[derive(Debug)]
 pub(crate) struct SiteEndpoints {
     pub(crate) own: (String, u16),
-    /// The endpoint of the home (the node that runs the site's commands). During an election, it is
-    /// this node's own endpoint, because any node relays commands. `None` without a home.
+    /// The endpoint of the home. During an election, it is this node's own endpoint, because any
+    /// node relays commands. `None` without a home.
     pub(crate) home: Option<(String, u16)>,
     /// The endpoints of all other nodes that are up.
     pub(crate) others: Vec<(String, u16)>,
@@ -84,8 +84,8 @@ impl SiteState {
         &self.name
     }
 
-    /// Returns the home (the executing node) for the keys of `database`. That is the site's home,
-    /// unless the whole database is global or assigned to one site.
+    /// Returns the home for the keys of `database`. That is the site's home, unless the whole
+    /// database is global or assigned to one site.
     pub(crate) fn home_of_database(&self, database: Database) -> KeyHome {
         self.roles.home_of(&Key::new(&database.prefix(b"")))
     }

@@ -47,7 +47,7 @@ pub(crate) struct TicketOffice {
     /// The memory budget for the blocked commands of this node's clients. A second budget of the
     /// same size covers the commands that are registered here to wait for this node's keys.
     pub(crate) memory: BodyBudget,
-    /// Limits the retries of blocking commands that are in flight to each home (executing node).
+    /// Limits the retries of blocking commands that are in flight to each home.
     /// There is one semaphore for the site's home, one for the global home, and one for each
     /// `--redis-home` assignment.
     attempts: Vec<Semaphore>,

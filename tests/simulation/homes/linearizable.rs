@@ -24,6 +24,11 @@ fn run_all(plans: impl IntoIterator<Item = LinearizablePlan>) -> BatchSummary {
 /// Lets each of `kinds` hit the first region's home for 3 s, in a run of its own.
 #[track_caller]
 fn assert_survives(layout: &Layout, kinds: &[EventKind]) {
+    assert_survives_for(3_000, layout, kinds);
+}
+
+#[track_caller]
+fn assert_survives_for(lasts_ms: u64, layout: &Layout, kinds: &[EventKind]) {
     let plan = |(kind, seed): (&EventKind, u64)| LinearizablePlan {
         seed,
         layout: Layout {
@@ -35,7 +40,7 @@ fn assert_survives(layout: &Layout, kinds: &[EventKind]) {
             kind: *kind,
             region: 0,
             hits_home: true,
-            lasts_ms: 3_000,
+            lasts_ms,
         }],
     };
     let batch = run_all(kinds.iter().zip(1..).map(plan));
@@ -75,6 +80,12 @@ fn a_region_is_one_redis_through_the_isolation_of_its_home() {
 fn a_region_of_two_is_one_redis_with_and_without_its_witness() {
     use EventKind::{Cut, Isolation, LostRegion};
     assert_survives(&layout(&[2, 2]), &[Isolation, Cut, LostRegion]);
+}
+
+/// After 10 s, the node closes its links, and so hears nothing from the other.
+#[test]
+fn a_region_of_two_is_one_redis_while_a_disk_hangs_for_long() {
+    assert_survives_for(14_000, &layout(&[2]), &[EventKind::HungDisk]);
 }
 
 #[test]

@@ -26,6 +26,8 @@ pub(super) struct Contacts {
     started_at: Millis,
     /// The process has run without a pause since this time.
     pub(super) awake_since: Millis,
+    /// The process has run, and has accepted links, since this time.
+    listens_since: Millis,
     /// The time of the latest event.
     pub(super) now: Millis,
     /// The run of each node that was heard within the time of a promise, and when.
@@ -40,6 +42,7 @@ impl Contacts {
             timing,
             started_at,
             awake_since: started_at,
+            listens_since: started_at,
             now: started_at,
             heard: BTreeMap::new(),
             home: None,
@@ -47,10 +50,13 @@ impl Contacts {
     }
 
     /// Records that the process runs at `now`, and returns the time since the previous call.
-    pub(super) fn advance(&mut self, now: Millis) -> Millis {
+    pub(super) fn advance(&mut self, now: Millis, is_deaf: bool) -> Millis {
         let gap_ms = now.saturating_sub(std::mem::replace(&mut self.now, now));
         if gap_ms > self.timing.lag_ms {
             self.awake_since = now;
+        }
+        if gap_ms > self.timing.lag_ms || is_deaf {
+            self.listens_since = now;
         }
         (self.heard).retain(|_, (_, at)| now < *at + self.timing.promise_ms);
         gap_ms
@@ -92,7 +98,7 @@ impl Contacts {
         let granted_at = self.home.map_or(self.started_at, |it| it.at);
         if self.now < granted_at + self.timing.promise_ms {
             Support::IfUnanimous
-        } else if self.now < granted_at.max(self.awake_since) + LAST_RESORT_MS {
+        } else if self.now < granted_at.max(self.listens_since) + LAST_RESORT_MS {
             Support::Free
         } else {
             Support::LastResort
@@ -104,13 +110,13 @@ impl Contacts {
         2 * count > roster.voters().count() || self.is_last_of_two(roster)
     }
 
-    /// True if `roster` has this node and one other, for which this node has listened in vain. The
-    /// time of a pause does not count, because the other node may have gone on alone meanwhile.
+    /// True if `roster` has this node and one other, for which this node has listened in vain. Time
+    /// without listening does not count, because the other node may have gone on alone meanwhile.
     pub(super) fn is_last_of_two(&self, roster: &Roster) -> bool {
         let is_silent = |voter| self.heard.values().all(|it| it.0 != voter);
         roster.voters().count() == 2
             && roster.members.contains(&self.own)
-            && self.now >= self.awake_since + self.timing.promise_ms
+            && self.now >= self.listens_since + self.timing.promise_ms
             && roster.voters().all(is_silent)
     }
 }

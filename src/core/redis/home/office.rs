@@ -151,17 +151,17 @@ impl Homes {
         }
     }
 
-    /// Returns the inputs of this site's election.
+    /// Returns the inputs that only the election of this node's own site has.
     pub(super) fn surroundings(&self) -> Surroundings {
         let advice = self.office.as_ref().map_or_default(|it| it.advice.clone());
         Surroundings {
             nodes: self.peers.site_nodes(),
             cluster_size: self.peers.members.len() + 1,
             may_stand: self.health.is_serving && self.report.condition != Condition::Stopping,
-            hears_old_home: self.old_peer().is_some(),
             clock: self.health.clock,
             leaving: &self.peers.stopping() | &advice.lagging,
             joining: advice.joining,
+            ..Surroundings::default()
         }
     }
 

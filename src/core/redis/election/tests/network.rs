@@ -48,6 +48,7 @@ pub(super) struct Node {
     /// False while the node lacks acknowledged writes, and so may not join the roster.
     pub(super) has_writes: bool,
     pub(super) is_stopping: bool,
+    pub(super) is_deaf: bool,
     pub(super) clock_ahead_ms: u64,
 }
 
@@ -63,6 +64,7 @@ impl Node {
             process: Process::Running,
             has_writes: true,
             is_stopping: false,
+            is_deaf: false,
             clock_ahead_ms: 0,
         }
     }
@@ -374,6 +376,7 @@ impl Network {
             cluster_size: self.nodes.len(),
             may_stand: !self.node(number).is_stopping,
             hears_old_home: false,
+            is_deaf: self.node(number).is_deaf,
             clock: self.clock(number),
             leaving: stopping.map(|it| it.voter.address).collect(),
             joining: (inside().filter(|it| it.has_writes).map(|it| it.voter)).collect(),

@@ -1,6 +1,7 @@
 //! A roster of two voters, of which one can be a majority.
 
 use super::network::{FAILOVER_MS, LAG_MS, Network, PROMISE_MS, Process, STEP_MS};
+use crate::core::redis::election::LAST_RESORT_MS;
 use crate::core::redis::home::TICK_MS;
 
 #[test]
@@ -40,6 +41,24 @@ fn a_woken_home_does_not_go_on_alone_at_once() {
     network.heal();
     network.throughout(3_000, |it| it.holder() == Some(other));
     assert!(network.is_whole());
+}
+
+#[test]
+fn a_node_that_has_closed_its_own_links_never_goes_on_alone() {
+    for role in 0..2 {
+        let mut network = Network::settled(2, 0);
+        let nodes: [u16; 2] = network.cast();
+        let [deaf, other] = [nodes[role], nodes[1 - role]];
+        network.node_mut(deaf).is_deaf = true;
+        network.cut(deaf, other);
+        network.pass(3 * LAST_RESORT_MS);
+        assert!(network.has_roster(&[other], None) && !network.is_in_office(deaf));
+        network.node_mut(deaf).is_deaf = false;
+        network.pass(LAG_MS);
+        network.heal();
+        network.throughout(3_000, |it| it.holder() == Some(other));
+        assert!(network.is_whole());
+    }
 }
 
 #[test]
