@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use causet::core::redis::home::Scope;
+use causet_simulator::homes::WorkStep;
 use futures::future::join_all;
 use futures::join;
 
@@ -75,6 +76,29 @@ fn a_command_that_has_waited_at_a_frozen_home_does_not_overwrite_the_lock_of_its
         assert_eq!(queued.unwrap(), "nil");
         site.settle().await;
         assert_eq!(site.call(0, "GET lock").await, "b");
+    });
+}
+
+#[test]
+fn a_read_that_outlasts_the_lease_of_its_home_shows_no_value() {
+    run(async {
+        let site = Sites::settled(layout(&[3])).await;
+        assert_eq!(site.call(0, "SET k old").await, "OK");
+        let work = WorkStep {
+            group: 0,
+            step: 0,
+            ms: 3_000,
+        };
+        let transaction = format!("MULTI; GET k; {work}; EXEC");
+        let successor = async {
+            sleep_ms(10).await;
+            site.isolate(0);
+            sleep_ms(2_200).await;
+            assert_eq!(site.call(1, "SET k new").await, "OK");
+        };
+        let (replies, ()) = join!(site.call(0, &transaction), successor);
+        assert!(replies.contains("-TRYAGAIN"), "{replies}");
+        assert!(!replies.contains("old"), "{replies}");
     });
 }
 
