@@ -36,6 +36,8 @@ pub(crate) struct RosterStatus<'a> {
 pub(crate) enum Remedy {
     /// These nodes of the site run, but are not on the roster.
     AwaitMembers(Vec<Address>),
+    /// These nodes reach the home only through a third node, and so cannot join the roster.
+    RestoreLinks(Vec<Address>),
     /// The site has two nodes, and none of these nodes of other sites is its witness yet.
     AwaitWitness(Vec<Address>),
     /// The roster suffices, but the home has not confirmed that yet.
@@ -63,7 +65,11 @@ impl Remedy {
 
     /// True if the cluster's present members could protect the site.
     fn needs_no_change(&self) -> bool {
-        self.is_wait() || matches!(self, Self::StartVoter(_) | Self::StartMembers(_))
+        self.is_wait()
+            || matches!(
+                self,
+                Self::RestoreLinks(_) | Self::StartVoter(_) | Self::StartMembers(_)
+            )
     }
 }
 
@@ -73,6 +79,9 @@ impl fmt::Display for Remedy {
         match self {
             Self::AwaitMembers(nodes) => {
                 write!(f, "wait for {} to join the roster", short_list(nodes))
+            }
+            Self::RestoreLinks(nodes) => {
+                write!(f, "restore the home's link to {}", short_list(nodes))
             }
             Self::AwaitWitness(nodes) => write!(f, "wait for {} to be its witness", any_of(nodes)),
             Self::AwaitHome => f.write_str("wait for the home to confirm the roster"),
@@ -168,7 +177,11 @@ fn remedy(cluster: &ClusterSnapshot, nodes: &[Address], home: &Gauges) -> Remedy
     if has_owners && has_voters(nodes.len()) {
         let mut awaited = nodes.to_vec();
         awaited.retain(|it| !home.redis_roster.contains(it));
-        return if !awaited.is_empty() {
+        let mut unlinked = awaited.clone();
+        unlinked.retain(|it| home.redis_detours.contains(it));
+        return if !unlinked.is_empty() {
+            Remedy::RestoreLinks(unlinked)
+        } else if !awaited.is_empty() {
             Remedy::AwaitMembers(awaited)
         } else if nodes.len() < VOTERS_MIN && home.redis_witness.is_none() {
             Remedy::AwaitWitness(witnesses)

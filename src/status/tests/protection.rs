@@ -103,6 +103,14 @@ fn a_running_node_that_stays_off_the_roster_is_a_problem() {
 }
 
 #[test]
+fn a_node_on_a_detour_cannot_join_the_roster_by_itself() {
+    assert_remedy("restore the home's link to n3:1", true, |it| {
+        form(it, "east", ALL, &[0, 1, 2], false);
+        it.set(0, "redis_detour{peer=\"n3:1\"}", 1);
+    });
+}
+
+#[test]
 fn a_lacking_witness_is_a_problem_if_another_site_has_a_node() {
     assert_remedy("wait for n2:1 to be its witness", true, |it| {
         unshard(it);
