@@ -347,7 +347,8 @@ impl Session<'_> {
 /// Methods that run blocking commands, such as BLPOP.
 impl Session<'_> {
     /// Makes one attempt at a blocking command. If the attempt finds nothing, its reply is
-    /// discarded, and the command waits.
+    /// discarded, and the command waits. A pop that may have taken an element fails like any write
+    /// in doubt, because a second attempt would hide that loss.
     async fn attempt(&mut self, origin: Origin<'_>) -> CommandResult<Outcome> {
         let port = self.context.port;
         let earlier = self.blocked.take();
@@ -380,14 +381,15 @@ impl Session<'_> {
         if is_unanswered {
             let pops = &self.context.store.handle().metrics().redis_unanswered_pops;
             pops.series().inc();
+            return result.map(|it| it.outcome);
         }
         match &result {
-            Ok(_) if is_unanswered || command.goes_on_after(self.context.out.since(start)) => {
+            Ok(_) if command.goes_on_after(self.context.out.since(start)) => {
                 self.context.out.rewind(start);
             }
             // The command keeps waiting despite these errors. They occur while pops are suspended,
-            // and when the node that runs the command changes or is lost.
-            Err(error) if is_unanswered || error.is_transient() && command.can_wait() => {
+            // and while the home changes.
+            Err(error) if error.is_transient() && command.can_wait() => {
                 self.queue.advance(1);
             }
             _ => return result.map(|it| it.outcome),

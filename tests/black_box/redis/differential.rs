@@ -69,7 +69,8 @@ impl Pair {
         })
     }
 
-    /// Compares rounds while `goes_on` accepts the number of replies. Each ends with empty databases.
+    /// Compares rounds while `goes_on` accepts the number of replies. Each ends with empty
+    /// databases.
     fn compare_rounds(&mut self, generator: &mut Generator, goes_on: impl Fn(u64) -> bool) {
         while goes_on(self.replies) {
             for command in generator.begin_round() {

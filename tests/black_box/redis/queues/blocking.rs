@@ -129,23 +129,32 @@ fn a_waiter_outlasts_its_home_and_gets_nil_from_its_own_stopping_node() {
     surviving.expect_next("[jobs a]");
 }
 
+/// The home may have popped an element for each of them, which a second attempt would hide.
 #[test]
-fn blocking_pops_whose_home_freezes_go_on_waiting() {
+fn blocking_pops_that_a_frozen_home_has_not_answered_are_in_doubt() {
     timeouts::detect_silence();
-    let cluster = redis::site(2, HOMES);
+    let cluster = redis::site(2, &[HOMES, &[("redis-db", "4=queue:east")]].concat());
     let [home, other] = home_first(&cluster).map(|it| &cluster[it]);
+    let mut waiting = begin(other, "BRPOP early 0");
+    await_blocked(other, 1);
+    let [mut worker, mut producer] = [4, 2].map(|it| Client::of(other).select(it));
+    let mut clients = [(); 3].map(|()| Client::of(other).select(2));
     home.freeze();
-    let waiters = ["BRPOP a 0", "BLMOVE b active LEFT LEFT 0", "BZPOPMIN c 0"];
-    let waiters = waiters.map(|it| begin(other, it));
-    let mut impatient = begin(other, "BRPOP idle 0.1");
-    impatient.expect_next("nil");
-    await_blocked(other, 3);
-    home.thaw();
-    let mut producer = Client::of(other).select(2);
-    producer.run_all(["RPUSH a 1", "RPUSH b 2", "ZADD c 0 3"]);
-    for (mut waiter, reply) in waiters.into_iter().zip(["[a 1]", "2", "[c 3 0]"]) {
-        waiter.expect_next(reply);
+    let pops = ["BRPOP a 0", "BLMOVE b active LEFT LEFT 0", "BZPOPMIN c 0"];
+    for (client, pop) in clients.iter_mut().zip(pops) {
+        client.send(format!("{pop}\n")).unwrap();
     }
+    worker.send("BRPOP jobs 0\n").unwrap();
+    for client in &mut clients {
+        assert_eq!(client.receive().unwrap().code(), Some("INDOUBT"));
+    }
+    assert!(worker.gets_closed());
+    let unanswered = other.metrics().sum(&["causet_redis_unanswered_pops_total"]);
+    assert!((unanswered - 4.0).abs() < 0.5, "{unanswered}");
+
+    // A command that only waits has nothing in doubt.
+    producer.run_all(["RPUSH early job"]);
+    waiting.expect_next("[early job]");
 }
 
 #[test]

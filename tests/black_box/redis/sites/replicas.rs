@@ -1,4 +1,5 @@
-//! With too few nodes for `--replicas`, a Redis write fails, and an HTTP write reports the shortfall.
+//! With too few nodes for `--replicas`, a Redis write fails, and an HTTP write reports the
+//! shortfall.
 
 use crate::support::redis::{self, Client};
 use crate::support::{Metadata, Replica, TIMEOUT};

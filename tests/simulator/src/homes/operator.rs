@@ -395,7 +395,8 @@ impl<'a> Operator<'a> {
         self.pace.burst().await;
     }
 
-    /// Requires that a balancer leaves the `lone` node, and no other. Each of two nodes goes on alone.
+    /// Requires that a balancer leaves the `lone` node, and no other. Each of two nodes goes on
+    /// alone.
     fn check_probes(&self, lone: usize) -> Result<(), Violation> {
         let nodes = self.deployment.nodes();
         let is_wrong =

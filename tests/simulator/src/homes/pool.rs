@@ -68,9 +68,9 @@ impl<'a> Pool<'a> {
         self.nodes.rotate_left(1);
     }
 
-    /// Returns the [counts of outages](Deployment::outages_at) of the next call's node, or of the
+    /// Returns the [count of outages](Deployment::outages_at) of the next call's node, or of the
     /// last call's.
-    pub(super) fn outages(&self, is_next: bool) -> [u64; 2] {
+    pub(super) fn outages(&self, is_next: bool) -> u64 {
         self.deployment.outages_at(self.nodes[usize::from(is_next)])
     }
 

@@ -178,7 +178,6 @@ impl<'a> Queues<'a> {
     ) -> (Call, Result<String, Interruption>) {
         let sent_ms = self.judge.now_ms();
         let command = template.replace('$', &queue.key());
-        let [unanswered, _] = pool.outages(true);
         let result = if self.has_roles {
             self.call_in_database(pool, queue.site + 1, &command).await
         } else {
@@ -190,16 +189,6 @@ impl<'a> Queues<'a> {
             is_move: template.contains("MOVE"),
             time_ms: sent_ms..self.judge.now_ms(),
         };
-        // A blocking pop that gets no answer goes on waiting. Only its node counts that.
-        if command.starts_with('B') && pool.outages(false)[0] > unanswered {
-            self.judge.count("pops that went on waiting");
-            self.unanswered_pops.borrow_mut().push(call.clone());
-            let faults = self.judge.faults_in(Keyspace::Global, call.time_ms.clone());
-            if faults.is_empty() {
-                let violation = self.judge.violation("unanswered pop", &format!("{call:?}"));
-                return (call, Err(violation.into()));
-            }
-        }
         (call, result)
     }
 
@@ -210,7 +199,7 @@ impl<'a> Queues<'a> {
         command: &str,
     ) -> Result<String, Interruption> {
         let period = self.judge.period(Keyspace::Global);
-        let [_, closes] = pool.outages(true);
+        let closes = pool.outages(true);
         match pool
             .call_unjudged(&format!("SELECT {database}; {command}"))
             .await
@@ -220,7 +209,7 @@ impl<'a> Queues<'a> {
                 Err(self.judge.violation("error for a worker", &text).into())
             }
             Ok(replies) => Ok(replies.trim_start_matches("OK; ").to_owned()),
-            Err(Interruption::Closed) if pool.outages(false)[1] > closes => {
+            Err(Interruption::Closed) if pool.outages(false) > closes => {
                 self.judge.anomaly(period, "closed connection", command)?;
                 Err(Interruption::InDoubt)
             }
