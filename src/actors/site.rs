@@ -1,6 +1,6 @@
-//! The `Site` actor takes part in the elections of the *homes*, the nodes that run each site's Redis
-//! commands. It also manages the connections on which commands are relayed (protocol §27, ADR 51).
-//! Only a node with a Redis port has this actor.
+//! The `Site` actor takes part in the elections of the *homes*, the nodes that run each site's
+//! Redis commands. It also manages the connections on which commands are relayed (protocol §27, ADR
+//! 51). Only a node with a Redis port has this actor.
 //!
 //! [`Homes`] makes the choices. After each event, the actor publishes a [`SiteView`], so routing a
 //! command needs no message to the actor. Relayed commands, their responses and the confirmations

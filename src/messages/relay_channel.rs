@@ -137,8 +137,8 @@ impl RelayChannel {
         let _ = self.posted.send((frame, charge));
     }
 
-    /// Sends a small frame ahead of the queued ones. A detour drops the frame, because only a direct
-    /// link shows that two nodes get each other's pushes.
+    /// Sends a small frame ahead of the queued ones. A detour drops the frame, because only a
+    /// direct link shows that two nodes get each other's pushes.
     pub(crate) fn send_urgent(&self, frame: RelayFrame) {
         if let Some(urgent) = &self.urgent {
             let _ = urgent.send(frame);

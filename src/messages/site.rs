@@ -21,7 +21,8 @@ use crate::core::redis::serving::ServingOwners;
 use crate::core::wire::election::Term;
 use crate::core::wire::relay::{MessageKind, RelayId, WaiterMessage};
 
-/// Redis port → `Site`: this node has gathered its site's writes, and can take commands as the home.
+/// Redis port → `Site`: this node has gathered its site's writes, and can take commands as the
+/// home.
 #[derive(Debug)]
 pub struct BeginServing {
     /// The term for which the node has prepared. The message has no effect in another term.
@@ -36,8 +37,8 @@ pub struct Promote {
     pub reply: Reply<Result<(), PromotionRefusal>>,
 }
 
-/// Service → `Site`: makes this node leave its site's roster before a planned stop, and hand over if
-/// it is the home. The published `SiteView` shows the progress.
+/// Service → `Site`: makes this node leave its site's roster before a planned stop, and hand over
+/// if it is the home. The published `SiteView` shows the progress.
 #[derive(Debug)]
 pub struct LeaveSite;
 
@@ -122,8 +123,8 @@ pub struct MessageLimits {
 }
 
 impl MessageLimits {
-    /// Scripts and published messages need no room in the budget. Their memory stays bounded, because
-    /// a peer sends only one of each at a time.
+    /// Scripts and published messages need no room in the budget. Their memory stays bounded,
+    /// because a peer sends only one of each at a time.
     pub(crate) fn of(self, kind: MessageKind) -> SizeLimit {
         let (assured, max) = match kind {
             MessageKind::Request | MessageKind::Callback(_) => (0, self.relay),

@@ -84,7 +84,8 @@ impl HomeTerm {
         }
     }
 
-    /// Adopts the present roster, lease and connections, and returns the advice for the next roster.
+    /// Adopts the present roster, lease and connections, and returns the advice for the next
+    /// roster.
     pub(crate) fn review(
         &self,
         facts: RosterFacts,

@@ -107,7 +107,8 @@ pub(crate) fn await_service(node: &Replica) {
     });
 }
 
-/// Waits until the roster of `home` has this many voters. Only then is the next failure a single one.
+/// Waits until the roster of `home` has this many voters. Only then is the next failure a single
+/// one.
 #[track_caller]
 pub(crate) fn await_voters(home: &Replica, count: u32) {
     eventually(TIMEOUT, &format!("the roster has {count} voters"), || {

@@ -1,4 +1,5 @@
-//! Exports the homes, the roster, the detours and the lost queues as metrics, and logs their changes.
+//! Exports the homes, the roster, the detours and the lost queues as metrics, and logs their
+//! changes.
 
 use std::collections::BTreeSet;
 

@@ -166,8 +166,8 @@ impl Confirmations {
         self.update_confirmed();
     }
 
-    /// Returns the unconfirmed writes that a reply may show, and begins to confirm them. The reply's
-    /// commands began at `began_at`, used `shards`, and have seen no more than `history`.
+    /// Returns the unconfirmed writes that a reply may show, and begins to confirm them. The
+    /// reply's commands began at `began_at`, used `shards`, and have seen no more than `history`.
     ///
     /// # Errors
     /// If a serving owner of these shards has failed since the commands began.

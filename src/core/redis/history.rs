@@ -2,8 +2,8 @@
 //!
 //! The node session is the one causal client that all Redis connections of a node share. The
 //! session skips the writes that will not arrive soon. It does so by giving their writer a *cap*: a
-//! request waits only for that writer's writes up to the cap. The site's own writes are never capped,
-//! and are skipped only if no running node has them.
+//! request waits only for that writer's writes up to the cap. The site's own writes are never
+//! capped, and are skipped only if no running node has them.
 
 use std::sync::Arc;
 
@@ -79,7 +79,8 @@ impl ClientHistory {
         skipped
     }
 
-    /// Drops each writer's writes after its timestamp in `caps`, because the site has given them up.
+    /// Drops each writer's writes after its timestamp in `caps`, because the site has given them
+    /// up.
     pub(crate) fn drop_writes(&mut self, caps: &WriterCaps) {
         let lower = |clock: &mut Clock| {
             let capped = |(writer, at): (Writer, Timestamp)| {

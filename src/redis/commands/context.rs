@@ -171,8 +171,8 @@ impl<'a> Context<'a> {
         self.subscriber.is_some() && !self.out.is_resp3
     }
 
-    /// True if some of `keys` are in another shard. Writes of such a key must be serialized, because
-    /// they would reach two owners if the serving owner changed between them.
+    /// True if some of `keys` are in another shard. Writes of such a key must be serialized,
+    /// because they would reach two owners if the serving owner changed between them.
     pub(crate) fn has_remote_owners(&self, keys: &[Key]) -> bool {
         let topology = self.store.handle().topology();
         let is_own = |key| topology.owns(topology.map.shard_of(key));

@@ -57,8 +57,8 @@ pub(super) async fn answer_survey(executor: Rc<Executor>, channel: Arc<RelayChan
     channel.respond(id, encode_head(&holdings, 0)).await;
 }
 
-/// Makes the site's writes at the roster's running nodes this home's causal history, and waits until
-/// the roster's owners have them all.
+/// Makes the site's writes at the roster's running nodes this home's causal history, and waits
+/// until the roster's owners have them all.
 async fn inherit(executor: &Executor, term: &HomeTerm, leadership: &Leadership) {
     let site = &executor.port.site.handle;
     let node = executor.store.handle();

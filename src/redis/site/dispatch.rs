@@ -1,5 +1,5 @@
-//! Runs the next commands here, or has their home run them. They may come from a client of this node
-//! or from a peer.
+//! Runs the next commands here, or has their home run them. They may come from a client of this
+//! node or from a peer.
 //!
 //! [`dispatch`] is the one loop that repeats a command. Each attempt asks [`Route::place`] anew.
 //!
@@ -65,7 +65,8 @@ pub(crate) async fn dispatch<'e>(
     }
 }
 
-/// Sends this node's causal metadata to the site's home. Without a home, the next command carries it.
+/// Sends this node's causal metadata to the site's home. Without a home, the next command carries
+/// it.
 pub(super) async fn share_metadata(context: &mut Context<'_>) {
     let site = &context.port.site.handle;
     let mut retries = Retries::default();
@@ -141,8 +142,8 @@ impl Dispatch<'_, '_, '_> {
 
     /// Fails for a write that may have run already, or that must wait for this home's long span.
     ///
-    /// A delegated write does not wait here, because it holds key locks at its home. It waits in the
-    /// write gate instead, which lets it through if the span's script needs one of its keys.
+    /// A delegated write does not wait here, because it holds key locks at its home. It waits in
+    /// the write gate instead, which lets it through if the span's script needs one of its keys.
     fn check_write(&mut self, is_delegated: bool) -> CommandResult {
         let context = &mut *self.context;
         if self.queue.has_doubts() {
@@ -167,7 +168,8 @@ impl Dispatch<'_, '_, '_> {
         scripts.habit(self.context).was_slow
     }
 
-    /// Sends the commands to `place`. A handover waits for the response if this node has a `permit`.
+    /// Sends the commands to `place`. A handover waits for the response if this node has a
+    /// `permit`.
     async fn relay(&mut self, route: Route, place: Place, permit: Option<HomePermit>) -> Attempt {
         let context = &mut *self.context;
         let _ = replies::settle(context).await;
@@ -205,7 +207,8 @@ impl Dispatch<'_, '_, '_> {
         count.map(Answered::replies)
     }
 
-    /// Runs the commands under the caller's permit, and holds their replies if they may not leave yet.
+    /// Runs the commands under the caller's permit, and holds their replies if they may not leave
+    /// yet.
     async fn execute_at_home(&mut self, route: Route) -> Attempt {
         let site = &self.context.port.site;
         let is_assigned =
@@ -221,8 +224,8 @@ impl Dispatch<'_, '_, '_> {
         if is_assigned && route.writes && site.stands_in_for(route.home) {
             site.stand_ins.record(&context.caller.written);
         }
-        // The caller inspects an error or the reply of a blocking command at once, and a read can be
-        // repeated only while it is still queued.
+        // The caller inspects an error or the reply of a blocking command at once, and a read can
+        // be repeated only while it is still queued.
         let is_repeatable = !route.writes && is_first && self.transaction.is_none();
         match &result {
             _ if replies::may_leave(context) => {}

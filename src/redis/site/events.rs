@@ -106,8 +106,8 @@ async fn tick(executor: Rc<Executor>, threads: Arc<RelayThreads>, arrivals: Rc<A
     }
 }
 
-/// Closes the connections that have been without a home for `HOMELESS_MS`, so that their clients try
-/// another node.
+/// Closes the connections that have been without a home for `HOMELESS_MS`, so that their clients
+/// try another node.
 fn close_clients_without_home(executor: &Executor) {
     let port = &executor.port;
     let is_homeless = |view: &SiteView, now| {

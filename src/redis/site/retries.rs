@@ -34,8 +34,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// The pause before an attempt that depends on an owner: on its link, or the end of its long span.
 const OWNER_PAUSE: Duration = Duration::from_millis(20);
 
-/// The most attempts to delegate a group, which then runs here without atomicity. The pauses between
-/// them add up to 300 ms, in which a link can reconnect or a new shard map can arrive.
+/// The most attempts to delegate a group, which then runs here without atomicity. The pauses
+/// between them add up to 300 ms, in which a link can reconnect or a new shard map can arrive.
 const DELEGATIONS_MAX: u32 = 6;
 
 /// The head start that a group gets over the next one after a cooldown. If the first runs long
@@ -144,8 +144,8 @@ pub(super) async fn check_client(context: &Context<'_>) {
     yield_now().await;
 }
 
-/// Waits for the end of the long span or the cooldown that has caused `error`. Returns `error` if it
-/// has another cause.
+/// Waits for the end of the long span or the cooldown that has caused `error`. Returns `error` if
+/// it has another cause.
 async fn await_spans<'p>(
     context: &Context<'p>,
     error: CommandError,
@@ -172,7 +172,8 @@ async fn await_spans<'p>(
             } else {
                 sleep(OWNER_PAUSE).await;
             }
-            // Only the node that has relayed the command can tell whether its client is still there.
+            // Only the node that has relayed the command can tell whether its client is still
+            // there.
             if matches!(origin, Origin::Peer | Origin::OtherSite) {
                 return Err(error);
             }

@@ -108,8 +108,8 @@ impl SiteState {
         self.roles.assignments.queue_site(home)
     }
 
-    /// True if the keys with this `home` belong to another site, in whose place this home runs their
-    /// commands.
+    /// True if the keys with this `home` belong to another site, in whose place this home runs
+    /// their commands.
     pub(crate) fn stands_in_for(&self, home: KeyHome) -> bool {
         (self.handle.view.get().homes.site_of(home)).is_some_and(|it| *it != self.name)
     }

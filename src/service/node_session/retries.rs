@@ -34,7 +34,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(25);
 pub(super) enum AttemptFailure {
     /// Retried if the error [is transient](is_transient).
     Error(ServiceError),
-    /// The shard has an owner that is up, but none that serves yet. The request is retried for `RETRY_TIME`.
+    /// The shard has an owner that is up, but none that serves yet. The request is retried for
+    /// `RETRY_TIME`.
     OwnersStarting,
     /// The request has stopped waiting for some missing writes. The next attempt skips those
     /// writes, and therefore starts at once, even if the time for retries is up.

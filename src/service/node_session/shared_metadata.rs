@@ -41,8 +41,8 @@ impl SharedMetadata {
         }
     }
 
-    /// Exports the history with its writes, for the next home. This node then forgets which writes are
-    /// the site's, because the next home may give some of them up.
+    /// Exports the history with its writes, for the next home. This node then forgets which writes
+    /// are the site's, because the next home may give some of them up.
     pub(crate) fn bequeath(&self) -> RelayedHistory {
         let mut history = self.lock();
         RelayedHistory {

@@ -45,7 +45,8 @@ fn a_node_that_has_missed_a_lock_does_not_succeed_a_crashed_home() {
     });
 }
 
-/// The new home's fetch of these writes outlasts its preparation, so its commands must wait for them.
+/// The new home's fetch of these writes outlasts its preparation, so its commands must wait for
+/// them.
 #[test]
 fn a_home_that_all_nodes_elect_grants_no_lock_that_only_its_elector_knows() {
     run(async {

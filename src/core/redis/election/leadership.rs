@@ -78,8 +78,8 @@ impl Leadership {
         self.prompt.insert(contacts.own, now);
     }
 
-    /// Returns the time of sending of the latest renewal that a majority of each roster has granted,
-    /// among the renewals of the records from the `first` on.
+    /// Returns the time of sending of the latest renewal that a majority of each roster has
+    /// granted, among the renewals of the records from the `first` on.
     fn granted_time(&self, record: &RosterRecord, first: u64, node: &Contacts) -> Option<Millis> {
         let time_of = |voter| {
             let grant = self.grants.get(&voter).filter(|it| it.0 >= first);

@@ -211,8 +211,8 @@ impl Homes {
         })
     }
 
-    /// True if the roster lists all nodes whose writes this home has gathered, apart from those that
-    /// cannot join.
+    /// True if the roster lists all nodes whose writes this home has gathered, apart from those
+    /// that cannot join.
     pub fn have_sources_joined(&self) -> bool {
         let sources = self.leadership().map_or_default(|it| it.sources.clone());
         self.peers.linked().all(|(node, it)| {

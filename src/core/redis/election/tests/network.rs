@@ -1,5 +1,5 @@
-//! A deterministic network of the elections of one site. It fails a test as soon as two nodes hold a
-//! lease.
+//! A deterministic network of the elections of one site. It fails a test as soon as two nodes hold
+//! a lease.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

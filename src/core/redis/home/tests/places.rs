@@ -9,8 +9,8 @@ use crate::core::roles::KeyHome;
 use crate::core::wire::PROTOCOL;
 use crate::core::wire::relay::Condition;
 
-/// The site's own keys, its assigned keys, its queue, the global keys, and the assigned keys and the
-/// queue of west.
+/// The site's own keys, its assigned keys, its queue, the global keys, and the assigned keys and
+/// the queue of west.
 const KEYS: [KeyHome; 6] = [
     KeyHome::Site,
     EAST_KEYS,

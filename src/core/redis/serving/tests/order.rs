@@ -9,8 +9,8 @@ use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::Topology;
 use crate::core::testing::member;
 
-/// Updates `owners` with the ranks of nodes 2, 4 and 6, and returns the serving owner. Node 2 is far
-/// away, and the others are about equally near.
+/// Updates `owners` with the ranks of nodes 2, 4 and 6, and returns the serving owner. Node 2 is
+/// far away, and the others are about equally near.
 fn choose(owners: &mut ServingOwners, ranks: [Option<OwnerRank>; 3]) -> Option<u16> {
     let nodes = [2, 4, 6];
     let addresses = nodes.map(|it| member(it).address());
