@@ -65,8 +65,8 @@ fn the_loss_of_another_sites_home_also_closes_a_connection_at_a_node_that_is_no_
     let node = &cluster[3 - redis::await_home_among(&cluster, &[1, 2], "site")];
     Client::of(node).select(2).expect("BRPOP jobs 0.01", "nil");
     cluster[0].freeze();
-    let mut waiter = begin(node, "BRPOP jobs 0");
     expect_close(node, "MULTI\nINCR id\nEXEC", &["OK", "QUEUED"]);
+    let mut waiter = begin(node, "BRPOP jobs 0");
     await_blocked(node, 1);
     cluster[0].thaw();
     Client::of(&cluster[0]).select(2).run_all(["RPUSH jobs a"]);
