@@ -3,7 +3,7 @@
 use crate::rigs::haproxy::{self, Haproxy};
 use crate::rigs::wan::{Path, Wan};
 use crate::support::redis::{Client, await_home, await_home_among};
-use crate::support::{Cluster, TIMEOUT, eventually, ports, slots, timeouts, until};
+use crate::support::{Cluster, TIMEOUT, eventually, http, ports, slots, timeouts, until};
 
 /// Starts one node for each of `sites`, which are 70 ms apart.
 fn start(sites: &[&str], settings: &[(&str, &str)]) -> Option<(Wan, Cluster)> {
@@ -42,6 +42,7 @@ fn the_guides_balancer_leaves_a_lone_node_until_it_has_a_home_again() {
     let connect = || Client::open(&ports::loopback(6379).into(), TIMEOUT);
     eventually(TIMEOUT, "the proxy listens", connect).expect("SETEX login 900 ann", "OK");
     cluster.await_convergence(TIMEOUT);
+    http::await_status(cluster[lone].endpoint(), "/ready?caught-up", 200);
 
     wan.partition(lone);
     until(TIMEOUT, "the proxy leaves the node", || {
