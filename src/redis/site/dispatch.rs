@@ -1,7 +1,8 @@
 //! Runs the next commands here, or has their home run them. They may come from a client of this
 //! node or from a peer.
 //!
-//! [`dispatch`] is the one loop that repeats a command. Each attempt asks [`Route::place`] anew.
+//! The function [`dispatch`] repeats a command until it is answered or fails. Before each attempt,
+//! it looks up the command's home again, because an election may have replaced that node.
 //!
 //! Invariant: a write is sent again only if it has certainly not run.
 
@@ -17,7 +18,6 @@ use crate::redis::commands::call::Outcome;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::reasons;
 use crate::redis::commands::spec::Flags;
-use crate::redis::exec::command::Command;
 use crate::redis::exec::origin::Origin;
 use crate::redis::exec::queue::CommandQueue;
 use crate::redis::exec::route::Route;
@@ -163,7 +163,7 @@ impl Dispatch<'_, '_, '_> {
     /// True if the commands have a script whose last run was slow, and so could outlast a stop.
     fn has_long_script(&self) -> bool {
         let first = std::slice::from_ref(self.queue.first());
-        let commands: &[Command] = self.transaction.map_or(first, Transaction::commands);
+        let commands = self.transaction.map_or(first, Transaction::commands);
         let scripts = GroupScripts::of(commands, self.context);
         scripts.habit(self.context).was_slow
     }
@@ -251,7 +251,8 @@ impl Dispatch<'_, '_, '_> {
             _ if !self.retries.may_delegate() => |_, _, _| None,
             _ => delegation::owner_for,
         };
-        let (executor, transaction) = (self.executor, self.transaction);
+        let executor = self.executor;
+        let transaction = self.transaction;
         let context = &mut *self.context;
         match (executor.execute(context, self.queue, transaction, self.origin, diversion)).await? {
             Execution::Done(answered) => Ok(answered),
