@@ -23,6 +23,10 @@ use crate::core::wire::relay::CopyRequest;
 /// The failure of a serving owner is remembered for this long, which is longer than any command.
 const FAILURE_MEMORY_MS: Millis = 120_000;
 
+/// A member has this much longer to confirm the writes of a serving owner outside the site. It has
+/// just taken that owner's place, and their link may be long, or not up yet.
+const OUTSIDE_LAG_MS: Millis = 3_000;
+
 /// A set of shards, in which distant numbers may share a bit. The default is empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ShardMask(u64);
@@ -407,14 +411,23 @@ impl Confirmations {
     /// True if the peer's confirmation is overdue, although a majority and all holders of the
     /// writes have been heard since. The failure of a holder thus never expels a healthy owner.
     fn is_lagging(&self, peer: &Peer) -> bool {
-        peer.asked.as_ref().is_some_and(|(request, since)| {
-            let holders = request.writes.clock.iter();
-            let holders = holders.filter_map(|(writer, _)| self.writers.get(&writer)?.holder);
-            let heard = holders
-                .filter(|it| self.facts.is_running(*it))
-                .map(|it| self.facts.prompt.get(&it).copied().unwrap_or(0));
-            heard.fold(self.facts.majority_time, Ord::min) > since + self.lag_ms
-        })
+        let Some((request, since)) = &peer.asked else {
+            return false;
+        };
+        let mut due_at = since + self.lag_ms;
+        let mut heard_at = self.facts.majority_time;
+        for (writer, _) in request.writes.clock.iter() {
+            match self.writers.get(&writer).map(|it| it.holder) {
+                Some(Some(holder)) if self.facts.is_running(holder) => {
+                    heard_at = heard_at.min(self.facts.prompt.get(&holder).copied().unwrap_or(0));
+                }
+                Some(None) if peer.stage == Stage::Member => {
+                    due_at = since + self.lag_ms + OUTSIDE_LAG_MS;
+                }
+                _ => {}
+            }
+        }
+        heard_at > due_at
     }
 }
 

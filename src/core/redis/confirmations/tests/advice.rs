@@ -1,6 +1,7 @@
 //! The nodes that must leave the roster, and those that may join it.
 
 use super::fixture::{Home, LAG_MS, addresses, voter};
+use crate::core::redis::confirmations::OUTSIDE_LAG_MS;
 
 /// Returns the home of nodes 1 and 2, which have confirmed a write without the applicant, node 3.
 fn with_applicant() -> Home {
@@ -59,6 +60,20 @@ fn the_crash_of_a_serving_owner_does_not_expel_its_healthy_peer() {
     for _ in 0..2 {
         assert!(home.pass(2 * LAG_MS).lagging.is_empty());
     }
+}
+
+#[test]
+fn a_member_has_longer_for_the_last_writes_of_an_outside_owner() {
+    let mut home = Home::of_two_shards();
+    home.facts.members.remove(&voter(2));
+    home.facts.prompt.remove(&voter(2));
+    home.pass(1);
+    home.pass(1);
+    let shown = home.show(2, 5);
+    home.facts.serving = addresses(&[1, 4]);
+    assert!(home.pass(LAG_MS + OUTSIDE_LAG_MS).lagging.is_empty());
+    assert!(!home.covers(&shown));
+    assert_eq!(home.pass(1).lagging, addresses(&[4]));
 }
 
 #[test]
