@@ -4,16 +4,16 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 
 use super::arrivals::Arrivals;
 use super::threads::RelayThreads;
-use super::waiters::{self, WaiterNews};
-use super::{TICK, accession, gauges};
+use super::{TICK, accession, gauges, waiters};
 use crate::core::id::{Scope, Zone};
 use crate::redis::exec::Executor;
+use crate::redis::state::tickets::WaiterEvent;
 use crate::service::site::{RelayChannel, SiteEvent, SiteView};
 
 /// A node closes its clients' connections once it has had no home for this long.
@@ -26,15 +26,14 @@ pub(crate) async fn serve(
     mut events: UnboundedReceiver<SiteEvent>,
 ) {
     let arrivals = Rc::new(Arrivals::new(executor.clone()));
-    let (news, received) = unbounded_channel();
     // These run as tasks of their own, so that an event does not poll their futures again.
     let tasks = [
-        spawn_local(waiters::serve(executor.clone(), news.clone(), received)),
+        spawn_local(waiters::serve(executor.clone())),
         spawn_local(tick(executor.clone(), threads.clone(), arrivals.clone())),
         spawn_local(announce_homes(executor.clone())),
     ];
     while let Some(event) = events.recv().await {
-        handle(event, &executor, &threads, &arrivals, &news);
+        handle(event, &executor, &threads, &arrivals);
     }
     tasks.iter().for_each(JoinHandle::abort);
 }
@@ -44,14 +43,13 @@ fn handle(
     executor: &Rc<Executor>,
     threads: &RelayThreads,
     arrivals: &Rc<Arrivals>,
-    waiters: &UnboundedSender<WaiterNews>,
 ) {
     let site = &executor.port.site;
     match event {
         SiteEvent::PeerLinked(channel, peer_site) => {
             executor.port.metadata.note_new_link();
             executor.port.delegated.note_new_link();
-            let _ = waiters.send(WaiterNews::Linked(channel.peer));
+            site.tickets.tell(WaiterEvent::Linked(channel.peer));
             site.scripting.begin_sharing(&channel);
             spawn_local(feed(executor.clone(), channel, peer_site));
         }
@@ -63,7 +61,7 @@ fn handle(
             arrivals.receive(&channel, id, &message);
         }
         SiteEvent::WaiterSignalled(peer, message) => {
-            let _ = waiters.send(WaiterNews::Message(peer, message));
+            site.tickets.tell(WaiterEvent::Message(peer, message));
         }
         SiteEvent::Surveyed(channel, id) => {
             spawn_local(accession::answer_survey(executor.clone(), channel, id));

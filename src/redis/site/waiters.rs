@@ -1,98 +1,90 @@
 //! Wakes blocked commands, such as BLPOP (protocol §30). This module runs on the actors' thread.
 //!
-//! A command waits at the node to which its client is connected. For each of the command's keys,
-//! that node's [`Blocked`] *lists* (registers) the command in the [`WaiterTable`] of one owner of
-//! the key. The owner learns of every write from its own store. The home keeps no state for the
-//! command, so the wait survives a change of the home.
+//! A command waits at the node to which its client is connected. That node's [`Blocked`] *lists*
+//! (registers) the command at one [`KeyOwner`] of each of its keys. The owner learns of every write
+//! from its own store. The home keeps no state for the command, so the wait survives a change of
+//! the home.
 
 mod blocked;
 pub(crate) mod hold;
-mod room;
+mod owner;
 
 use std::rc::Rc;
+use std::time::Duration;
 
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use self::blocked::Blocked;
-use self::room::WaiterTable;
+use self::owner::KeyOwner;
 use super::TICK;
 use crate::core::id::Address;
 use crate::core::wire::relay::{RelayFrame, WaiterMessage};
 use crate::redis::exec::Executor;
-use crate::redis::state::tickets::TicketEvent;
-use crate::service::site::SiteHandle;
+use crate::redis::state::tickets::WaiterEvent;
 
-/// An event for the task that serves blocked commands, from a peer or from this node itself.
-#[derive(Debug)]
-pub(super) enum WaiterNews {
-    Message(Address, WaiterMessage),
-    /// There is a new connection to this peer, over which the peer will register its blocked
-    /// commands again.
-    Linked(Address),
-}
+/// The interval at which a key is reviewed while it has both elements and sleeping waiters.
+const BACKLOG_TICK: Duration = Duration::from_millis(20);
 
 /// Sends the messages about blocked commands, in order for each node.
-struct Outbox {
-    site: SiteHandle,
-    own_address: Address,
-    own: UnboundedSender<WaiterNews>,
+#[derive(Clone, Copy)]
+struct Outbox<'a> {
+    executor: &'a Executor,
 }
 
-impl Outbox {
+impl Outbox<'_> {
     /// Drops the message if there is no connection. That is safe, because all blocked commands
-    /// register again on a new connection.
-    fn send(&self, node: Address, message: WaiterMessage) {
-        if node == self.own_address {
-            let _ = self.own.send(WaiterNews::Message(node, message));
-        } else if let Some(channel) = self.site.channel_to(node) {
+    /// are listed again on a new connection.
+    fn send(self, node: Address, message: WaiterMessage) {
+        let site = &self.executor.port.site;
+        if node == self.executor.store.handle().topology().own_address {
+            site.tickets.tell(WaiterEvent::Message(node, message));
+        } else if let Some(channel) = site.handle.channel_to(node) {
             channel.post(RelayFrame::Waiter(message.into()), None);
         }
     }
 }
 
 /// Serves this node's blocked commands, and the commands of any node that wait for keys which this
-/// node owns. `own` is the sending end of `news`, for this node's messages to itself.
-pub(super) async fn serve(
-    executor: Rc<Executor>,
-    own: UnboundedSender<WaiterNews>,
-    mut news: UnboundedReceiver<WaiterNews>,
-) {
-    let Some(mut tickets) = executor.port.site.tickets.take_events() else {
+/// node owns.
+pub(super) async fn serve(executor: Rc<Executor>) {
+    let tickets = &executor.port.site.tickets;
+    let Some(mut events) = tickets.take_events() else {
         return;
     };
-    let outbox = Outbox {
-        site: executor.port.site.handle.clone(),
-        own_address: executor.store.handle().topology().own_address,
-        own,
-    };
-    let mut room = WaiterTable::new(&executor, &outbox);
-    let mut blocked = Blocked::new(&executor, &outbox);
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let executor = &*executor;
+    let mut owner = KeyOwner::new(Outbox { executor });
+    let mut blocked = Blocked::new(Outbox { executor });
+    let mut ticks = ticks_of(TICK);
+    let mut backlog_ticks = ticks_of(BACKLOG_TICK);
     loop {
         tokio::select! {
             biased;
-            _ = ticks.tick(), if !blocked.is_empty() || !room.is_empty() => {
-                blocked.review();
-                room.tick();
+            _ = ticks.tick() => {
+                blocked.tick();
+                owner.tick();
             }
-            Some(news) = news.recv() => match news {
-                WaiterNews::Linked(peer) => room.remove_node(peer),
-                WaiterNews::Message(node, message) => match message {
-                    WaiterMessage::Wake(ticket) => blocked.wake(ticket),
-                    WaiterMessage::Hold(ms) => executor.port.site.tickets.hold_pops(ms),
-                    WaiterMessage::List { ticket, part, keys, waited_us } => {
-                        room.list(((node, ticket), part), keys, waited_us);
+            _ = backlog_ticks.tick(), if owner.clients.has_backlog() => owner.clients.tick(),
+            () = owner.step() => {}
+            Some(event) = events.recv() => match event {
+                WaiterEvent::Blocked(ticket, wait) => blocked.add(ticket, wait),
+                WaiterEvent::Ended(ticket) => drop(blocked.remove(ticket)),
+                WaiterEvent::Linked(peer) => owner.clients.retain_nodes(|it| it != peer),
+                WaiterEvent::Message(node, message) => match message {
+                    WaiterMessage::List { ticket, keys, waited_us } => {
+                        owner.list(node, ticket, keys, waited_us);
                     }
-                    WaiterMessage::Unlist(ticket, part) => room.unlist(((node, ticket), part)),
+                    WaiterMessage::Unlist(ticket) => owner.clients.unlist((node, ticket)),
+                    WaiterMessage::Wake(ticket) => blocked.wake(ticket),
+                    WaiterMessage::NoRoom(ticket) => blocked.poll(ticket),
+                    WaiterMessage::Hold(ms) => tickets.hold_pops(ms),
                 },
-            },
-            () = room.step() => {}
-            Some(event) = tickets.recv() => match event {
-                TicketEvent::Blocked(ticket, wait) => blocked.add(ticket, wait),
-                TicketEvent::Ended(ticket) => blocked.remove(ticket),
             },
         }
     }
+}
+
+fn ticks_of(period: Duration) -> Interval {
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }

@@ -1,19 +1,20 @@
 //! A *ticket* identifies one of a node's blocked commands while the command waits. Any thread
 //! issues tickets, and one task registers the commands at the keys' owners.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 use crate::budget::BodyBudget;
 use crate::config::Settings;
-use crate::core::id::Key;
+use crate::core::id::{Address, Key};
 use crate::core::roles::KeyHome;
-use crate::core::wire::relay::{AwaitedParts, TicketId};
+use crate::core::wire::relay::{AwaitedParts, TicketId, WaiterMessage};
 
 /// The most retries of blocking commands that this node has in flight to any one node.
 const ATTEMPTS_MAX: usize = 512;
@@ -27,11 +28,16 @@ pub(crate) struct Wait {
     pub(crate) wake: Arc<Notify>,
 }
 
+/// An event for the task that lists and wakes blocked commands.
 #[derive(Debug)]
-pub(crate) enum TicketEvent {
+pub(crate) enum WaiterEvent {
     /// The command has found nothing, for the first time or after a wake-up.
     Blocked(TicketId, Wait),
     Ended(TicketId),
+    /// A message from a peer, or from this node itself.
+    Message(Address, WaiterMessage),
+    /// There is a new connection to this peer, over which it will list its commands again.
+    Linked(Address),
 }
 
 /// Issues the tickets that identify blocked commands, and passes the tickets' events to the task
@@ -40,8 +46,8 @@ pub(crate) enum TicketEvent {
 #[derive(Debug)]
 pub(crate) struct TicketOffice {
     latest: AtomicU64,
-    sender: UnboundedSender<TicketEvent>,
-    events: Mutex<Option<UnboundedReceiver<TicketEvent>>>,
+    sender: UnboundedSender<WaiterEvent>,
+    events: Mutex<Option<UnboundedReceiver<WaiterEvent>>>,
     /// Blocking pops take nothing before this time.
     held_until: Mutex<Instant>,
     /// The memory budget for the blocked commands of this node's clients. A second budget of the
@@ -80,28 +86,22 @@ impl TicketOffice {
     }
 
     /// Returns the receiver of the tickets' events. Only the first call gets the receiver.
-    pub(crate) fn take_events(&self) -> Option<UnboundedReceiver<TicketEvent>> {
-        self.events
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+    pub(crate) fn take_events(&self) -> Option<UnboundedReceiver<WaiterEvent>> {
+        self.events.lock().take()
+    }
+
+    pub(crate) fn tell(&self, event: WaiterEvent) {
+        // The send fails only if the node is stopping.
+        let _ = self.sender.send(event);
     }
 
     /// Keeps this node's blocking pops from taking any element for the next `ms` milliseconds.
     pub(crate) fn hold_pops(&self, ms: u16) {
-        let end = Instant::now() + Duration::from_millis(ms.into());
-        *self
-            .held_until
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = end;
+        *self.held_until.lock() = Instant::now() + Duration::from_millis(ms.into());
     }
 
     pub(crate) fn are_pops_held(&self) -> bool {
-        Instant::now()
-            < *self
-                .held_until
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
+        Instant::now() < *self.held_until.lock()
     }
 
     pub(crate) fn issue(&self, began: Instant) -> Ticket<'_> {
@@ -133,7 +133,7 @@ impl Ticket<'_> {
             began: self.began,
             wake: self.wake.clone(),
         };
-        let _ = self.office.sender.send(TicketEvent::Blocked(self.id, wait));
+        self.office.tell(WaiterEvent::Blocked(self.id, wait));
     }
 
     /// Returns the signal that wakes the command after [`Self::wait_for`].
@@ -144,6 +144,6 @@ impl Ticket<'_> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        let _ = self.office.sender.send(TicketEvent::Ended(self.id));
+        self.office.tell(WaiterEvent::Ended(self.id));
     }
 }
