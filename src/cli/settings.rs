@@ -177,6 +177,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::RedisRoles => "NUMBER=ROLE",
         SettingKind::RedisAnnounce => "HOST[:PORT]",
         SettingKind::RedisPort | SettingKind::RedisSentinelPort => "PORT",
+        SettingKind::RedisGlobalWord => "WORD",
         SettingKind::Log => "FILTER",
         SettingKind::LogFormat => "text|json",
         SettingKind::Directory | SettingKind::Credentials => "DIR",

@@ -15,6 +15,7 @@ use super::{
     ANY_ORIGIN, LogFormat, NumberSetting, PlainHttp, SETTINGS, Setting, SettingKind, SettingSource,
     Settings, SettingsError, SyncMode, Unit, is_ipv6,
 };
+use crate::core::accounting::global_keys::GlobalKeys;
 use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
@@ -203,9 +204,13 @@ impl Settings {
     /// Returns the key prefixes that get special treatment: evictable, global, or assigned to a
     /// Redis site.
     pub fn key_roles(&self) -> KeyRoles {
+        let global = GlobalKeys {
+            prefixes: self.redis_global.clone(),
+            word: self.redis_global_word.as_deref().map(Into::into),
+        };
         KeyRoles {
-            evictable: self.evict.clone(),
-            global: self.redis_global.clone(),
+            evictable: self.evict.except(&global),
+            global,
             assignments: self.redis_home.clone(),
         }
     }
@@ -246,6 +251,7 @@ fn apply(
         SettingKind::RedisSessions => settings.redis_sessions = redis::sessions(given)?,
         SettingKind::RedisSite => settings.redis_site = redis::site(given)?,
         SettingKind::RedisGlobal => settings.redis_global = redis::global(given)?,
+        SettingKind::RedisGlobalWord => settings.redis_global_word = redis::global_word(given)?,
         SettingKind::RedisGlobalSite => settings.redis_global_site = redis::site(given)?,
         SettingKind::RedisHome => settings.redis_home = redis::homes(given, settings)?,
         SettingKind::RedisAnnounce => settings.redis_announce = redis::announce(given, settings)?,

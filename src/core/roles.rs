@@ -11,6 +11,7 @@ mod key_home;
 
 pub use self::assignments::Assignments;
 pub use self::key_home::KeyHome;
+use super::accounting::global_keys::GlobalKeys;
 use super::accounting::prefixes::KeyPrefixes;
 use crate::core::accounting::databases::is_redis_key;
 use crate::core::id::Key;
@@ -20,12 +21,12 @@ use crate::core::store::is_cache_entry;
 /// run. The default gives no key a special role. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct KeyRoles {
-    /// The keys that a node may evict when its store is nearly full.
+    /// The keys that a node may evict when its store is nearly full. No global key is among them.
     pub evictable: KeyPrefixes,
     /// The keys whose Redis commands all run at a single node, whichever site the client is in.
-    pub global: KeyPrefixes,
-    /// The keys whose Redis commands run in one given site, wherever the client is. These keys do
-    /// not overlap with `global`.
+    pub global: GlobalKeys,
+    /// The keys whose Redis commands run in one given site, wherever the client is. They take
+    /// precedence over `global`.
     pub assignments: Assignments,
 }
 

@@ -63,7 +63,7 @@ impl PendingSite {
             context,
             depth,
             handle,
-            scopes: if settings.redis_global.is_empty() {
+            scopes: if settings.key_roles().global.is_empty() {
                 &[Scope::Site]
             } else {
                 &Scope::ALL

@@ -72,7 +72,7 @@ impl ActivityReport {
         let assigned = roles.assignments.prefixes();
         let queue_prefixes = assigned
             .iter()
-            .chain(roles.global.iter())
+            .chain(roles.global.prefixes.iter())
             .map(str::to_owned)
             .collect();
         let counts = &port.statistics;

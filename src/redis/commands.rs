@@ -15,7 +15,7 @@ mod hashes;
 mod hazards;
 pub(crate) mod increments;
 pub(crate) mod keys;
-mod lists;
+pub(crate) mod lists;
 pub(crate) mod ops;
 pub(crate) mod publishing;
 pub(crate) mod reasons;

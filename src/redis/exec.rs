@@ -8,6 +8,7 @@
 mod carried_expiry;
 pub(crate) mod command;
 mod group;
+mod handouts;
 pub(crate) mod key_locks;
 mod listed;
 pub(crate) mod origin;

@@ -9,6 +9,7 @@ pub(crate) mod foreign_watches;
 pub(crate) mod hazards;
 pub(crate) mod held;
 pub(crate) mod home_link;
+pub(crate) mod job_databases;
 pub(crate) mod listings;
 pub(crate) mod long_groups;
 pub(crate) mod pace;

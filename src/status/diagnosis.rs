@@ -61,6 +61,7 @@ impl Diagnosis {
         warnings.extend(prefixes::differing_evictable(cluster));
         warnings.extend(prefixes::differing_sessions(cluster));
         warnings.extend(prefixes::differing_global(cluster));
+        warnings.extend(prefixes::differing_global_words(cluster));
         warnings.extend(prefixes::differing_assignments(cluster));
         warnings.extend(prefixes::differing_queues(cluster));
         warnings.extend(prefixes::unknown_sites(cluster));

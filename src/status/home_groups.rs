@@ -54,7 +54,7 @@ pub(super) fn groups_of<'a>(
             let group = groups.entry(HomeScope::Site(site)).or_default();
             group.add(node, gauges.redis_home);
         }
-        if !gauges.redis_global_prefixes.is_empty() {
+        if gauges.has_global_keys() {
             let group = groups.entry(HomeScope::Global).or_default();
             group.add(node, gauges.redis_global_home);
         }

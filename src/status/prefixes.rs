@@ -40,6 +40,17 @@ pub(super) fn differing_global(cluster: &ClusterSnapshot) -> Option<Finding> {
     ))
 }
 
+/// Warns if the nodes with a Redis port do not all have the same word for global keys.
+pub(super) fn differing_global_words(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let ports = cluster.flagged(|it| it.redis_port.is_some());
+    let settings = differences(ports, |it| it.redis_global_word.as_slice())?;
+    Some(Finding::new(
+        format!("the nodes have different words for global keys ({settings})"),
+        "give all nodes with a Redis port the same --redis-global-word; until then, a global lock \
+         can have several holders",
+    ))
+}
+
 /// Warns if the nodes with a Redis port do not all assign the same key prefixes to the same sites.
 pub(super) fn differing_assignments(cluster: &ClusterSnapshot) -> Option<Finding> {
     let ports = cluster.flagged(|it| it.redis_port.is_some());

@@ -159,7 +159,7 @@ fn differing_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
 /// Warns if the nodes with global keys disagree on the site that serves those keys.
 fn differing_global_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
     let mut sites: BTreeMap<&str, Vec<Address>> = BTreeMap::new();
-    for replica in cluster.flagged(|it| !it.redis_global_prefixes.is_empty()) {
+    for replica in cluster.flagged(Gauges::has_global_keys) {
         let site = replica.gauges.redis_global_site.as_deref();
         sites
             .entry(site.unwrap_or("none"))

@@ -28,8 +28,8 @@ credentials = "{CREDENTIALS_DIRECTORY}"
 redis-port = {redis_port}
 # Commands do not wait for the disk, as with Redis' `appendfsync everysec`.
 sync = "background"
-# A lock whose name begins with `global:` has one holder in all regions.
-redis-global = "redis/0/global:"
+# A lock with a name such as `global:report` or `app:global:report` has one holder in all regions.
+redis-global-word = "global"
 # This region grants those locks.
 redis-global-site = "{global_site}"
 # The size of the store, like Redis' `maxmemory`. Every node holds every key.

@@ -18,10 +18,11 @@ const TEST_PREFIX: &str = "CAUSET_TEST_";
 const DISK_SETTINGS: [&str; 2] = ["sync", "sync-interval-ms"];
 
 /// Settings that only have an effect with a Redis port.
-const REDIS_SETTINGS: [&str; 6] = [
+const REDIS_SETTINGS: [&str; 7] = [
     "redis-site",
     "redis-db",
     "redis-global",
+    "redis-global-word",
     "redis-global-site",
     "redis-home",
     "redis-announce",

@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
+use super::global_keys::GlobalKeys;
 use crate::core::id::Key;
 
-/// A set of key prefixes. The default is empty. Cheap to clone.
+/// A set of key prefixes, from which the global keys may be excepted. The default is empty. Cheap to clone.
 ///
 /// Invariant: the prefixes are sorted, and none starts with another.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct KeyPrefixes(Arc<[String]>);
+pub struct KeyPrefixes {
+    prefixes: Arc<[String]>,
+    exceptions: Option<Arc<GlobalKeys>>,
+}
 
 impl KeyPrefixes {
     /// How settings and metrics spell the empty prefix, which matches every key.
@@ -19,23 +23,36 @@ impl KeyPrefixes {
         let mut prefixes: Vec<String> = prefixes.into_iter().map(Into::into).collect();
         prefixes.sort_unstable();
         prefixes.dedup_by(|longer, kept| longer.starts_with(kept.as_str()));
-        Self(prefixes.into())
+        Self {
+            prefixes: prefixes.into(),
+            exceptions: None,
+        }
+    }
+
+    /// Returns the same prefixes, which no longer [contain](Self::contains) the `global` keys.
+    #[must_use]
+    pub fn except(&self, global: &GlobalKeys) -> Self {
+        Self {
+            prefixes: self.prefixes.clone(),
+            exceptions: (!global.is_empty()).then(|| global.clone().into()),
+        }
     }
 
     /// True if there are no prefixes, so that no key matches.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.prefixes.is_empty()
     }
 
-    /// True if `key` starts with one of the prefixes.
+    /// True if `key` starts with one of the prefixes, and is no exception.
     pub fn contains(&self, key: &Key) -> bool {
         self.iter()
             .any(|prefix| key.as_bytes().starts_with(prefix.as_bytes()))
+            && self.exceptions.as_ref().is_none_or(|it| !it.contains(key))
     }
 
     /// Iterates over the prefixes in byte order.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(String::as_str)
+        self.prefixes.iter().map(String::as_str)
     }
 
     /// Like [`iter`](Self::iter), but yields the empty prefix as `*`, as settings spell it.

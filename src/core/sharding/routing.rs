@@ -241,6 +241,22 @@ impl Topology {
     pub fn is_reachable(&self, node: Address) -> bool {
         self.view.binary_search(&node).is_ok() && self.unreachable.binary_search(&node).is_err()
     }
+
+    /// True if the Redis port of another member belongs to a site other than `own`.
+    ///
+    /// # Errors
+    /// If no member is known to, returns a member whose site is unknown.
+    pub fn has_site_besides(&self, own: &Zone) -> Result<bool, Address> {
+        let members = self.view.iter().chain(self.down_since.keys());
+        let mut peers = members.filter(|it| **it != self.own_address);
+        let mut sites = peers.clone().filter_map(|it| self.sites.get(it));
+        if sites.any(|it| it != own) {
+            return Ok(true);
+        }
+        let unknown =
+            peers.find(|it| !self.sites.contains_key(it) && !self.without_port.contains(it));
+        unknown.map_or(Ok(false), |it| Err(*it))
+    }
 }
 
 #[cfg(test)]

@@ -83,6 +83,8 @@ pub(super) fn seconds(text: &[u8]) -> CommandResult<Duration> {
         )),
         Some(..0.0) => Err(NEGATIVE_TIMEOUT),
         Some(SECONDS_MAX..) => Err(CommandError::invalid("timeout is out of range")),
-        Some(seconds) => Ok(Duration::from_secs_f64(seconds)),
+        Some(0.0) => Ok(Duration::ZERO),
+        // A timeout that rounded down to zero would mean no timeout.
+        Some(seconds) => Ok(Duration::from_secs_f64(seconds.max(0.001))),
     }
 }

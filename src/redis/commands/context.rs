@@ -156,7 +156,24 @@ impl<'a> Context<'a> {
     /// True if an outage closes the client's connection instead of giving an error reply. This
     /// applies to databases that hold job queues.
     pub(crate) fn closes_in_outages(&self) -> bool {
-        self.port.site.is_queue(self.client.database)
+        let site = &self.port.site;
+        let database = self.client.database;
+        site.is_queue(database)
+            || site.job_databases.contains(database) && self.has_other_sites() != Ok(true)
+    }
+
+    /// True unless the cluster has only this node's site.
+    ///
+    /// # Errors
+    /// If that depends on a member that has not reported its site yet.
+    pub(crate) fn has_other_sites(&self) -> CommandResult<bool> {
+        let site = &self.port.site;
+        let found = self.store.handle().topology().has_site_besides(site.name());
+        match (site.listed_sites, found) {
+            (2.., _) => Ok(true),
+            (1, found) => Ok(found.unwrap_or(false)),
+            (0, found) => found.map_err(CommandError::UnknownSite),
+        }
     }
 
     /// Returns the table that tracks WATCH for keys which other nodes store. The caller must record

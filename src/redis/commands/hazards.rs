@@ -3,10 +3,11 @@
 //!
 //! Two common patterns are safe on a single Redis server: collecting a key's counters by RENAME,
 //! and consuming a batch of a list by LRANGE and then LTRIM. If several sites write the key, both
-//! patterns race with the other sites' writes, and can lose some. The warning does not change how
-//! the commands run.
+//! patterns race with the other sites' writes, and can lose some. Such an LTRIM gets here only in a
+//! transaction or script, because it is refused otherwise.
 
 use super::context::Context;
+use super::lists;
 use crate::core::id::Key;
 use crate::core::roles::KeyHome;
 use crate::time::{SystemClock, WallClock};
@@ -14,12 +15,8 @@ use crate::time::{SystemClock, WallClock};
 /// Warns if an LTRIM appears to consume a batch that LRANGE has read, which can lose another site's
 /// elements. Call it before the LTRIM changes the list, whose length is `len`.
 pub(super) async fn inspect_trim(context: &Context<'_>, key: &Key, bounds: [i64; 2], len: usize) {
-    // Only these two forms remove a fixed number of elements. Any other form keeps a fixed number,
-    // as for a capped feed, and needs no warning.
-    let count = match bounds {
-        [first, -1] if first > 0 => first.unsigned_abs(),
-        [0, last] if last < -1 => last.unsigned_abs() - 1,
-        _ => return,
+    let Some(count) = lists::batch_size(bounds) else {
+        return;
     };
     // A delegated LTRIM is always examined, because the preceding LRANGE may have run on another
     // node.

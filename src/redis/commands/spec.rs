@@ -120,6 +120,10 @@ impl Flags {
     /// The command adds to one key, and an EXPIRE that follows the command may be merged into the
     /// same write.
     pub(crate) const CARRIES_EXPIRY: Self = Self(1 << 28);
+    /// The command pops members of a sorted set. Outside a script, one site must run it for all.
+    pub(crate) const POPS_MEMBERS: Self = Self(1 << 29);
+    /// The command trims a list by positions, which another site's pushes can shift.
+    pub(crate) const TRIMS: Self = Self(1 << 30);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0

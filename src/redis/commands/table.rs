@@ -265,11 +265,11 @@ const SORTED_SETS: &[CommandSpec] = &[
         .with(Flags::LISTS).with(Flags::VALUES),
     command("ZINCRBY", 4, First, Add, awaited!(increments::zincrby, ScoreOptions::default())),
     command("ZRANDMEMBER", -2, First, Read, Ask(|call| Query::for_sample(call, SortedSet, Some("WITHSCORES")))),
-    command("ZPOPMIN", -2, First, LocalUpdate, awaited!(sorted_sets::pop, false))
+    command("ZPOPMIN", -2, First, LocalUpdate, awaited!(sorted_sets::pop, false)).with(Flags::POPS_MEMBERS)
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
-    command("ZPOPMAX", -2, First, LocalUpdate, awaited!(sorted_sets::pop, true))
+    command("ZPOPMAX", -2, First, LocalUpdate, awaited!(sorted_sets::pop, true)).with(Flags::POPS_MEMBERS)
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
-    command("ZMPOP", -4, Sources, LocalUpdate, awaited!(sorted_sets::zmpop, false))
+    command("ZMPOP", -4, Sources, LocalUpdate, awaited!(sorted_sets::zmpop, false)).with(Flags::POPS_MEMBERS)
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
     command("ZUNION", -3, Sources, Combine, awaited!(combinations::combine, Combination::Union))
         .with(Flags::LISTS),
@@ -314,7 +314,7 @@ const LISTS: &[CommandSpec] = &[
     command("LREM", 4, First, LocalUpdate, awaited!(lists::lrem))
         .grouped_if(lists::removes_many).with(Flags::REMOVES),
     command("LTRIM", 4, First, LocalUpdate, awaited!(lists::ltrim))
-        .with(Flags::REMOVES).with(Flags::SWEEPS),
+        .with(Flags::TRIMS).with(Flags::REMOVES).with(Flags::SWEEPS),
     command("LPOP", -2, First, LocalUpdate, awaited!(lists::pop, Head))
         .grouped_if(pops::has_count).with(Flags::HANDS_OUT).with(Flags::REMOVES),
     command("RPOP", -2, First, LocalUpdate, awaited!(lists::pop, Tail))

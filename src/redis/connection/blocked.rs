@@ -90,6 +90,11 @@ impl BlockingCommand {
         !matches!(self.blocking, Blocking::Read)
     }
 
+    /// True for a pop that takes jobs from keys without a role.
+    pub(super) fn pops_ordinary_keys(&self, site: &SiteState) -> bool {
+        self.is_pop() && self.home == KeyHome::Site && !site.roles.is_evictable(&self.keys[0])
+    }
+
     /// True if the request alone tells what the command waits for. False for XREAD with the ID `$`,
     /// which only a successful attempt can resolve.
     pub(super) fn can_wait(&self) -> bool {

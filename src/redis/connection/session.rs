@@ -394,6 +394,10 @@ impl Session<'_> {
             }
             _ => return result.map(|it| it.outcome),
         }
+        if command.pops_ordinary_keys(&port.site) {
+            let database = self.context.client.database;
+            port.site.job_databases.add(database, &port.site.handle);
+        }
         let blocked = match earlier {
             Some(mut blocked) => {
                 blocked.command = command;

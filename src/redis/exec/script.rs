@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::command::Command;
 use super::group::{self, GroupRun, Spread};
+use super::handouts::Enclosure;
 use super::key_locks::{KeyHash, KeyLockGuard};
 use super::{Executor, Within, report, room};
 use crate::core::metadata::Metadata;
@@ -245,7 +246,7 @@ impl Evaluation<'_> {
 
     async fn call(&mut self, context: &mut Context<'_>, command: &Command) -> CommandResult {
         self.check_allowed(command)?;
-        command.check(context).await?;
+        command.check_within(Enclosure::Script, context).await?;
         let undeclared = self.group.key_lock.undeclared(&command.keys);
         if !undeclared.is_empty() {
             let written = Box::pin(self.claim_keys(context, command, undeclared)).await?;

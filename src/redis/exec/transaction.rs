@@ -9,6 +9,7 @@ use futures::future::lazy;
 
 use super::command::Command;
 use super::group::{self, GroupRun};
+use super::handouts::Enclosure;
 use super::origin::{Origin, SendTimer};
 use super::queue::CommandQueue;
 use super::route::Route;
@@ -81,7 +82,9 @@ impl<'a> Transaction<'a> {
         context: &mut Context<'_>,
     ) -> CommandResult {
         let command = queue.first();
-        command.check(context).await?;
+        command
+            .check_within(Enclosure::Transaction, context)
+            .await?;
         if command.spec().has(Flags::SELECTS) {
             let selected = integer(command.request.argument(1)).and_then(Database::new);
             self.database = selected.unwrap_or(self.database);

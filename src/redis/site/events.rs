@@ -50,6 +50,7 @@ fn handle(
             executor.port.metadata.note_new_link();
             executor.port.delegated.note_new_link();
             site.tickets.tell(WaiterEvent::Linked(channel.peer));
+            site.job_databases.share(&channel);
             site.scripting.begin_sharing(&channel);
             spawn_local(feed(executor.clone(), channel, peer_site));
         }

@@ -15,7 +15,7 @@ pub(super) fn start(site: &SiteState, metrics: &Metrics) {
     metrics.set_limit("redis-waiters-max-bytes", site.tickets.memory.limit());
     metrics.set_limit("redis-subscriptions-max-bytes", site.memory.subscriptions);
     set(&metrics.redis_site, &site.name().to_string(), 1);
-    for prefix in site.roles.global.names() {
+    for prefix in site.roles.global.prefixes.names() {
         set(&metrics.redis_global_prefix, prefix, 1);
     }
     for assignment in site.roles.assignments.names() {

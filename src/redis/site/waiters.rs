@@ -77,6 +77,7 @@ pub(super) async fn serve(executor: Rc<Executor>) {
                     WaiterMessage::Wake(ticket) => blocked.wake(ticket),
                     WaiterMessage::NoRoom(ticket) => blocked.poll(ticket),
                     WaiterMessage::Hold(ms) => tickets.hold_pops(ms),
+                    WaiterMessage::JobDatabases(it) => executor.port.site.job_databases.merge(it),
                 },
             },
         }

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::foreign_watches::ForeignWatches;
 use super::hazards::HazardLog;
+use super::job_databases::JobDatabases;
 use super::stand_ins::StandIns;
 use super::tickets::TicketOffice;
 use crate::config::{Settings, SiteMemory};
@@ -29,7 +30,10 @@ const SERVICES_MAX: usize = 64;
 pub(crate) struct SiteState {
     pub(crate) handle: SiteHandle,
     name: Zone,
+    /// The number of sites in the table `[regions]`; zero without that table.
+    pub(crate) listed_sites: usize,
     pub(crate) roles: KeyRoles,
+    pub(crate) job_databases: JobDatabases,
     pub(crate) stand_ins: StandIns,
     pub(crate) tickets: TicketOffice,
     pub(crate) foreign_watches: ForeignWatches,
@@ -72,7 +76,9 @@ impl SiteState {
             publisher: Publisher::new(name.clone(), run, memory.transit),
             services: Mutex::new([name.to_string().into(), USUAL_SERVICE.into()].into()),
             name,
+            listed_sites: BTreeSet::from_iter(settings.member_regions.values()).len(),
             roles: settings.key_roles(),
+            job_databases: JobDatabases::default(),
             hazards: HazardLog::default(),
             stand_ins: StandIns::default(),
             tickets: TicketOffice::new(settings),
@@ -93,6 +99,13 @@ impl SiteState {
     /// True if `database` is configured to hold job queues.
     pub(crate) fn is_queue(&self, database: Database) -> bool {
         self.queue_site(self.home_of_database(database)).is_some()
+    }
+
+    /// True if some keys may be job queues.
+    pub(crate) fn may_have_jobs(&self) -> bool {
+        !(self.roles.assignments.is_empty()
+            && self.roles.global.is_empty()
+            && self.job_databases.is_empty())
     }
 
     /// True if `database` holds the job queues of a site that is unreachable. This node must then

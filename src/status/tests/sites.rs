@@ -88,6 +88,14 @@ fn a_handover_gets_no_warning() {
 }
 
 #[test]
+fn the_words_for_global_keys_are_compared() {
+    assert_warnings(&["different words for global keys"], |it| {
+        agree(it);
+        it.node(3).gauges.redis_global_word = Some("global".into());
+    });
+}
+
+#[test]
 fn global_prefixes_are_compared_among_the_nodes_with_a_redis_port() {
     let expected = "different global prefixes (none at n3:1; redis/2/ at n1:1 and n2:1)";
     assert_warnings(&[expected, "site east has no owner of s0"], |it| {

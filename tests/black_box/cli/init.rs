@@ -36,6 +36,7 @@ fn its_files_are_valid_and_its_secrets_are_private_and_not_printed() {
         settings.contains(r#"redis-global-site = "east""#),
         "{settings}"
     );
+    assert!(settings.contains(r#"redis-global-word = "global""#));
     assert!(settings.contains("1=cache,2=queue:east,3=queue:west.eu"));
 }
 

@@ -1,16 +1,13 @@
 //! Uses of the Redis port that succeed, but work otherwise than with one Redis.
 
+use super::queues;
 use crate::support::redis::{self, Client};
 use crate::support::{Cluster, Replica, TIMEOUT, eventually};
 
 const ROLES: (&str, &str) = ("redis-db", "1=cache,2=queue:east,3=queue:west,4=global");
 
 fn two_sites() -> Cluster {
-    let nodes = ["east", "west"]
-        .map(|site| redis::site_node(site, &[ROLES, ("redis-global-site", "east")]));
-    let cluster = Cluster::spawn(nodes.into());
-    cluster.await_connected();
-    cluster
+    queues::two_sites(&[ROLES, ("redis-global-site", "east")])
 }
 
 fn warnings(node: &Replica) -> String {
@@ -49,14 +46,26 @@ fn collecting_the_counts_or_elements_of_another_site_causes_a_warning_with_the_k
         ("HINCRBY k page 1", &["RENAMENX k old"], "RENAME"),
         ("ZINCRBY k 1 page", &[script], "RENAME"),
         (push, &["RENAME k old"], "RENAME"),
-        (push, &["LRANGE k 0 1", "LTRIM k 2 -1"], "LTRIM"),
-        (push, &["LRANGE k 0 99", "LTRIM k 8 -1"], "LTRIM"),
+        (
+            push,
+            &["LRANGE k 0 1", "MULTI", "LTRIM k 2 -1", "EXEC"],
+            "LTRIM",
+        ),
+        (
+            push,
+            &["LRANGE k 0 99", "MULTI", "LTRIM k 8 -1", "EXEC"],
+            "LTRIM",
+        ),
         (
             push,
             &["MULTI", "LRANGE k 0 99", "LTRIM k 100 -1", "EXEC"],
             "LTRIM",
         ),
-        (push, &["LRANGE k -2 -1", "LTRIM k 0 -3"], "LTRIM"),
+        (
+            push,
+            &["LRANGE k -2 -1", "MULTI", "LTRIM k 0 -3", "EXEC"],
+            "LTRIM",
+        ),
     ];
     for (write, collection, command) in cases {
         let cluster = two_sites();
@@ -89,7 +98,7 @@ fn sessions_counters_windows_feeds_and_keys_with_one_home_cause_no_warning() {
         (
             0,
             &["RPUSH recent a b c"],
-            &["LRANGE recent 0 -1", "LTRIM recent 1 -1"],
+            &["LRANGE recent 0 -1", "MULTI", "LTRIM recent 1 -1", "EXEC"],
         ),
         (0, &[], &["INCR own", "RENAME own old"]),
         (
@@ -149,11 +158,11 @@ fn a_refused_pop_names_the_queue_database_of_its_site_and_the_status_shows_all_r
 #[test]
 fn without_a_queue_database_a_refused_pop_advises_a_flag_that_serves_it() {
     for (settings, number) in [(&[][..], 0), (&[("redis-global", "redis/0/global:")], 2)] {
-        let site = redis::site(1, settings);
+        let site = queues::two_sites(settings);
         let advice = Client::of(&site[0]).call("LPOP celery").to_string();
         let mut words = advice.split(' ').skip_while(|it| *it != "--redis-db");
         let role = ("redis-db", words.nth(1).expect(&advice));
-        let site = redis::site(1, &[settings, &[role]].concat());
+        let site = queues::two_sites(&[settings, &[role]].concat());
         Client::of(&site[0])
             .select(number)
             .expect("LPOP celery", "nil");

@@ -11,6 +11,7 @@ mod clients;
 mod collections;
 pub(crate) mod differential;
 mod format;
+mod global_keys;
 mod hazards;
 mod http_programs;
 mod interleavings;

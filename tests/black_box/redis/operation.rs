@@ -12,7 +12,7 @@ use crate::support::{
 
 #[test]
 fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
-    let node = redis::node(DATABASES).start();
+    let node = redis::node(&[("evict", "redis/0/k")]).start();
     let mut client = Client::of(&node);
     client.expect(
         "FCALL f 0",
@@ -71,6 +71,7 @@ fn bad_settings_name_their_cause_and_a_blank_port_is_off() {
         ),
         ("--redis-global=cache:", "such as redis/1/"),
         ("--redis-global=redis/1/*", "has a wildcard"),
+        ("--redis-global-word=global:", "without a colon"),
     ] {
         let mut command = causet(&["replica", "--socket-address", &address.to_string()]);
         command.arg(flag);

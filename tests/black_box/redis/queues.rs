@@ -1,16 +1,25 @@
 //! Lists, streams, and the job queues that have one home.
 
 mod blocking;
+mod ordinary_keys;
 mod regions;
 mod roles;
 mod shards;
 
 use super::sites::clients;
 use crate::support::redis::{self, Client, incompressible};
-use crate::support::{Metadata, TIMEOUT, until};
+use crate::support::{Cluster, Metadata, TIMEOUT, until};
 
 /// East's queues are in database 2, and west's in database 3.
 const HOMES: &[(&str, &str)] = &[("redis-home", "east=redis/2/,west=redis/3/")];
+
+/// Starts one node of east, and one of west.
+pub(super) fn two_sites(settings: &[(&str, &str)]) -> Cluster {
+    let nodes = ["east", "west"].map(|it| redis::site_node(it, settings));
+    let cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    cluster
+}
 
 #[test]
 fn a_pop_needs_a_key_with_one_home_and_its_refusal_names_the_remedy() {
@@ -18,7 +27,7 @@ fn a_pop_needs_a_key_with_one_home_and_its_refusal_names_the_remedy() {
         ("evict", "redis/1/,redis/2/cache:"),
         ("redis-global", "redis/4/"),
     ];
-    let cluster = redis::site(1, &[HOMES, &settings].concat());
+    let cluster = two_sites(&[HOMES, &settings].concat());
     for (database, key, hint) in [
         (0, "jobs", "use database 2"),
         (1, "jobs", "evictable"),

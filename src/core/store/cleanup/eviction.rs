@@ -205,7 +205,9 @@ impl Eviction {
             let is_locked = self.idle_coolings < CACHE_LOCK_COOLINGS
                 && recent_use.cache_locks.borrow().contains(hash.short())
                 && may_be_lock(contents, hash, key);
-            if is_locked || recent_use.is_hot(hash) {
+            if !contents.ledger.evictable.contains(key) {
+                // A global key lies under an evictable prefix, but must stay.
+            } else if is_locked || recent_use.is_hot(hash) {
                 self.hot_bytes += owned_size(contents, hash, key).unwrap_or(0);
             } else if self.session_bytes < session_bytes_max
                 && self

@@ -1,6 +1,7 @@
 //! `--dry-run` tells whether a move will work.
 
 use super::{Move, assert_has, call_all, fill_mixed};
+use crate::redis::queues::two_sites;
 use crate::redis::reference::RedisServer;
 use crate::support::files::path_in;
 use crate::support::process::run;
@@ -209,10 +210,18 @@ fn it_warns_if_a_running_cluster_would_refuse_the_pops_or_evict_the_sessions() {
     assert_has(&report_on(&server.url()), &["has counted no pop"]);
     server.client().expect("LPOP jobs", "a");
     let settings = [("evict", "redis/1/"), ("redis-home", "east=redis/2/")];
-    let cluster = redis::site(1, &settings);
-    let check = cluster[0].cli(&["import", &server.url(), "--dry-run"]);
-    assert_has(
-        &check.expect_code(0).stdout,
-        &["do not cover database 0", "evicts from database 1, which"],
-    );
+    let clusters = [
+        (two_sites(&settings), true),
+        (redis::site(1, &settings), false),
+    ];
+    for (cluster, refuses_pops) in clusters {
+        let check = cluster[0].cli(&["import", &server.url(), "--dry-run"]);
+        let report = check.expect_code(0).stdout;
+        assert_has(&report, &["evicts from database 1, which"]);
+        assert_eq!(
+            report.contains("do not cover database 0"),
+            refuses_pops,
+            "{report}"
+        );
+    }
 }

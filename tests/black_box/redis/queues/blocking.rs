@@ -94,6 +94,13 @@ fn any_write_of_a_key_wakes_its_waiters_in_any_shard() {
 }
 
 #[test]
+fn a_timeout_below_a_nanosecond_still_ends_the_wait() {
+    let cluster = redis::site(1, HOMES);
+    let mut client = Client::of(&cluster[0]).select(2);
+    client.expect_all(&[("BLPOP q 1e-12", "nil"), ("BLMPOP 1e-300 1 q LEFT", "nil")]);
+}
+
+#[test]
 fn no_command_blocks_in_a_transaction_or_a_script() {
     let cluster = redis::site(1, HOMES);
     let mut client = Client::of(&cluster[0]).select(2);

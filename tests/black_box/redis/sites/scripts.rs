@@ -121,7 +121,7 @@ fn a_counter_that_scripts_create_at_both_sites_keeps_the_counts_of_both() {
 
 #[test]
 fn a_refusal_ends_a_script_even_in_pcall_and_tells_whether_it_has_written() {
-    let cluster = redis::site(2, &[]);
+    let cluster = redis::site(2, &[("evict", "redis/0/jobs")]);
     let queue = "pcall(redis.pcall, 'LPOP', 'jobs') redis.call('SET', 'after', 1)";
     for mut client in clients::<2>(&cluster) {
         let refusal = client.eval(queue, "0");

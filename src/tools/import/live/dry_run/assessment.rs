@@ -12,10 +12,10 @@ use crate::tools::import::live::source::ServerInfo;
 /// Warnings about command patterns that fail across two regions. Every report has these warnings,
 /// because the source's statistics do not show how commands are combined.
 const SINGLE_REDIS_HABITS: [&str; 5] = [
-    "these patterns are safe with one Redis, but go wrong in two regions without an error:",
+    "these patterns are safe with one Redis, but go wrong in two regions:",
     "  workers of both regions take jobs from a sorted set by ZREM, as arq does: some run twice",
     "  one region collects the counts of both by RENAME: some are lost",
-    "  one region takes batches by LRANGE and LTRIM while both push: some are lost, some doubled",
+    "  workers take jobs by ZPOPMIN, or batches by LRANGE and LTRIM: those commands are refused",
     "give such keys one home, in a database with the role queue or global",
 ];
 
@@ -43,6 +43,8 @@ pub(super) enum ClusterFacts {
         evictable_prefixes: Vec<String>,
         /// The prefixes whose commands run at one node for all sites, as job queues require.
         queue_prefixes: Vec<String>,
+        /// True if one site serves all keys, so that jobs need no such prefix.
+        has_one_site: bool,
     },
 }
 
@@ -255,6 +257,7 @@ fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<
         store_limit: Some(_),
         evictable_prefixes,
         queue_prefixes,
+        has_one_site,
     } = cluster
     else {
         return Vec::new();
@@ -285,7 +288,7 @@ fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<
             lines.push(format!(
                 "the cluster evicts from database {number}, so it refuses the pops of queues there"
             ));
-        } else if !covers(queue_prefixes, number) {
+        } else if !has_one_site && !covers(queue_prefixes, number) {
             lines.push(format!(
                 "the cluster's --redis-home and --redis-global do not cover database {number}, so \
                  it refuses the pops of queues there, unless a narrower prefix covers them"

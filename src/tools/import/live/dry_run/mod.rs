@@ -5,6 +5,8 @@ mod advice;
 mod assessment;
 mod survey;
 
+use std::collections::BTreeSet;
+
 use redis_client::cmd;
 
 use self::assessment::{Assessment, ClusterFacts, SourceFacts};
@@ -63,7 +65,14 @@ async fn examine(target: &Target, keys: &KeySurvey) -> ClusterFacts {
     if let Err(reason) = readiness::await_replicas(target).await {
         return ClusterFacts::Unfit(reason);
     }
-    let store_limit = readiness::reports(target).await.ok().and_then(|responses| {
+    let responses = readiness::reports(target).await.ok();
+    let has_one_site = responses.as_ref().is_some_and(|responses| {
+        let sites = responses
+            .reports()
+            .filter_map(|it| it.gauges.redis_site.as_ref());
+        sites.collect::<BTreeSet<_>>().len() == 1
+    });
+    let store_limit = responses.and_then(|responses| {
         let least = responses
             .reports()
             .filter_map(|it| it.gauges.store_limit)
@@ -76,6 +85,7 @@ async fn examine(target: &Target, keys: &KeySurvey) -> ClusterFacts {
     let assigned = assignments.filter_map(|it| Some(it.split_once('=')?.1.to_owned()));
     ClusterFacts::Fit {
         queue_prefixes: assigned.chain(gauges.redis_global_prefixes).collect(),
+        has_one_site,
         store_limit,
         evictable_prefixes: gauges.evictable_prefixes,
     }
