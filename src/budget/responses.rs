@@ -96,6 +96,13 @@ impl Charge {
         self.bytes = bytes;
         bytes == 0 || usage.bytes <= self.budget.limit.max(bytes)
     }
+
+    /// Like [`Charge::set`], for a reply whose command has had an effect, and so cannot be
+    /// refused. It may exceed the limit, unless the other responses already do so by an eighth.
+    pub(crate) fn overdraw(&mut self, bytes: usize) -> bool {
+        let limit = self.budget.limit;
+        self.set(bytes) || self.budget.used().saturating_sub(bytes) <= limit + limit / 8
+    }
 }
 
 impl Drop for Charge {
@@ -130,6 +137,17 @@ impl Drop for Hold {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_full_budget_can_be_overdrawn_until_it_is_exceeded_by_an_eighth() {
+        let budget = ResponseBudget::with_limit(800);
+        let [mut full, mut first, mut second, mut third] = [(); 4].map(|()| budget.charge());
+        assert!(full.set(800) && !first.set(100));
+        assert!(first.overdraw(100) && second.overdraw(500));
+        assert!(!third.overdraw(1));
+        drop(second);
+        assert!(third.overdraw(1));
+    }
 
     #[test]
     fn a_shared_buffer_counts_once_and_a_refused_response_not_at_all() {

@@ -5,14 +5,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep;
 
 use crate::budget::Charge;
 use crate::core::id::Address;
-use crate::core::wire::relay::{Chunk, MessageKind, RelayFrame, RelayId};
+use crate::core::wire::relay::{Chunk, MessageKind, RelayFrame, RelayId, ResponseOffer};
+
+/// The interval at which a node looks for the memory for an offered response.
+const ROOM_POLL: Duration = Duration::from_millis(10);
 
 /// A message from a peer, reassembled from its chunks.
 #[derive(Debug)]
@@ -54,6 +59,8 @@ struct Awaited {
     replies: BTreeMap<RelayId, oneshot::Sender<RelayResult>>,
     /// For each request that delegates commands, the task that answers the peer's callbacks.
     callbacks: BTreeMap<RelayId, mpsc::Sender<CallbackRequest>>,
+    /// The memory that is set aside for the offered responses, until their first chunks arrive.
+    room: BTreeMap<RelayId, Charge>,
     is_closed: bool,
 }
 
@@ -88,6 +95,7 @@ impl Drop for Registration<'_> {
         let mut awaited = self.0.awaited.lock();
         awaited.replies.remove(&self.1);
         awaited.callbacks.remove(&self.1);
+        awaited.room.remove(&self.1);
     }
 }
 
@@ -170,6 +178,34 @@ impl RelayChannel {
 
     pub(crate) async fn respond(&self, id: RelayId, response: Vec<u8>) {
         (self.send_message(MessageKind::Response, id, response.into())).await;
+    }
+
+    /// Waits until the peer has room for a response of this length to its `request`.
+    pub(crate) async fn offer(&self, request: RelayId, bytes: usize) {
+        let offer = |id| [RelayFrame::Offer(ResponseOffer { id, request, bytes })];
+        let _ = self.call(offer).await;
+    }
+
+    /// Sets memory aside for an offered response, and then lets the peer send it. The wait ends at
+    /// the latest when the clients that fill the budget are closed for not reading.
+    pub(crate) async fn accept(self: Arc<Self>, offer: ResponseOffer, mut charge: Charge) {
+        while self.awaited.lock().replies.contains_key(&offer.request) {
+            if charge.overdraw(offer.bytes) {
+                let mut awaited = self.awaited.lock();
+                if awaited.replies.contains_key(&offer.request) {
+                    awaited.room.insert(offer.request, charge);
+                }
+                break;
+            }
+            charge.set(0);
+            sleep(ROOM_POLL).await;
+        }
+        self.respond(offer.id, vec![0]).await;
+    }
+
+    /// Releases the memory that was set aside for a response. Returns false if there is none.
+    pub(crate) fn take_room(&self, request: RelayId) -> bool {
+        self.awaited.lock().room.remove(&request).is_some()
     }
 
     /// Tells the peer that none of the commands of its request `id` has run.

@@ -114,7 +114,7 @@ pub struct MessageLimits {
     /// The limit for a relayed request or response.
     pub relay: usize,
     /// A response up to this size needs no room in the budget, because dropping the response would
-    /// leave the outcome of the request's writes unknown.
+    /// leave the outcome of the request's writes unknown. A larger one is offered first.
     pub assured_response: usize,
     /// The limit for a script.
     pub script: usize,
@@ -157,6 +157,8 @@ pub enum SiteEvent {
     ScriptShared(RelayMessage),
     /// A peer's client has sent SCRIPT FLUSH.
     ScriptsFlushed,
+    /// A client of another site has sent SCRIPT KILL for a script that runs here.
+    ScriptsKilled,
     /// A peer has sent a Pub/Sub message. The bytes are empty if the message was too large.
     MessagePublished(Arc<RelayChannel>, RelayId, Bytes),
     /// A peer has sent a message about a blocked command, such as BLPOP.

@@ -48,7 +48,7 @@ impl PendingSite {
             member(settings)?,
             settings.replication.link_break_ms,
         )
-        .with_keys(&settings.redis_home, settings.redis_global_site.clone());
+        .with_keys(&settings.key_roles(), settings.redis_global_site.clone());
         let context = Context::<Site>::new();
         let depth = MailboxDepth::with_limit(settings.limits.mailbox_max);
         let handle = SiteHandle {

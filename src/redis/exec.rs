@@ -44,7 +44,7 @@ use super::commands::increments;
 use super::commands::signature::Signature;
 use super::commands::spec::Handler;
 use super::commands::table::{self, Row};
-use super::resp::error::{CommandError, CommandResult};
+use super::resp::error::{CommandError, CommandResult, LONG_SPAN};
 use super::resp::output::Output;
 use super::state::PortState;
 use super::state::client::ClientState;
@@ -52,6 +52,7 @@ use super::state::held::HeldReplies;
 use super::state::pace::Pace;
 use super::state::usage::Usage;
 use super::state::watches::Watches;
+use crate::core::Millis;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::roles::KeyHome;
 use crate::metrics::{Metrics, Unlabelled};
@@ -64,6 +65,9 @@ const REPEAT_TIME: Duration = Duration::from_secs(3);
 /// The pause before the first retry of a command that has found no memory. Each further pause is
 /// twice as long.
 const ROOM_PAUSE: Duration = Duration::from_millis(2);
+
+/// After so long a wait for a key, the command's client may have timed out and sent it again.
+const LONG_WAIT_MS: Millis = 500;
 
 /// Creates the Redis port's metric series, so that Prometheus sees their first increase.
 pub(crate) fn start_series(metrics: &Metrics, port: u16) {
@@ -227,14 +231,16 @@ impl Executor {
     /// Returns the context in which the commands of `client` run.
     pub(crate) fn new_context(&self, client: ClientState) -> Context<'_> {
         let port = &*self.port;
+        let caller = Caller::default();
+        let must_finish = caller.must_finish.clone();
         Context {
             port,
             store: &self.store,
             signatures: &self.signatures,
             client,
-            out: Output::new(&port.responses, port.limits.bodies_max_bytes),
+            out: Output::new(&port.responses, port.limits.bodies_max_bytes, must_finish),
             pace: Pace::new(&self.long_work),
-            caller: Caller::default(),
+            caller,
             key_home: KeyHome::Site,
             counts_lookups: false,
             watches: Watches::new(&port.bodies),
@@ -386,13 +392,24 @@ impl Executor {
 
     /// Waits until the key locks are granted, and until no script holds any of the keys as an
     /// undeclared key (one outside its `KEYS`).
+    ///
+    /// After a long wait behind a script or transaction, the command gives its locks up and is
+    /// dispatched again. Only its client's node can tell whether that client has given up.
     async fn await_key_lock(&self, key_lock: &KeyLockGuard<'_>) -> CommandResult {
+        let uptime = &self.port.uptime;
+        let mut began_at = None;
         if let Some(start) = key_lock.start() {
+            began_at = Some(uptime.now());
             let wait = Box::pin(timeout(self.port.client_timeout(), start));
             wait.await.map_err(|_| CommandError::NoKeyLock)?;
         }
         if !key_lock.try_resume() {
+            began_at.get_or_insert_with(|| uptime.now());
             Box::pin(key_lock.resume()).await;
+        }
+        let long_groups = &self.port.long_groups;
+        if began_at.is_some_and(|it| long_groups.has_one_ended_after(it + LONG_WAIT_MS)) {
+            return Err(LONG_SPAN);
         }
         Ok(())
     }

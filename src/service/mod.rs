@@ -44,7 +44,7 @@ pub use self::error::{PeerError, ServiceError};
 pub use self::handle::NodeHandle;
 pub(crate) use self::handle::{HandleEdges, HandleParts};
 pub(crate) use self::log_limit::LogLimiter;
-pub(crate) use self::node_session::group::{Group, GroupPlan, StepCause, Trial};
+pub(crate) use self::node_session::group::{Group, GroupPlan, MustFinish, StepCause, Trial};
 pub(crate) use self::node_session::shared_metadata::SharedMetadata;
 pub(crate) use self::node_session::{Caller, NodeSession};
 pub use self::operator::status::SharedPoll;

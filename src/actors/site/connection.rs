@@ -118,6 +118,10 @@ impl Connection {
             RelayFrame::Chunk(kind, chunk) => self.receive_chunk(kind, chunk),
             RelayFrame::Busy(id) => channel.complete(id, Err(RelayFailure::NotTaken)),
             RelayFrame::Abandoned(id) => channel.complete(id, Err(RelayFailure::Unanswered)),
+            RelayFrame::Offer(offer) => {
+                actix_rt::spawn(channel.clone().accept(offer, port.budget.charge()));
+            }
+            RelayFrame::KillScripts => port.tell(SiteEvent::ScriptsKilled),
             RelayFrame::FlushScripts => port.tell(SiteEvent::ScriptsFlushed),
             RelayFrame::Detour(id, step) => self.tell_actor(ConnectionEvent::Detour(id, step)),
             RelayFrame::Waiter(message) => port.tell(SiteEvent::WaiterSignalled(address, *message)),
@@ -127,7 +131,11 @@ impl Connection {
     fn receive_chunk(&mut self, kind: MessageKind, chunk: Chunk) {
         let port = &self.parts.port;
         let id = chunk.id;
-        let Some(message) = self.messages.add(kind, chunk, port.limits.of(kind)) else {
+        let mut limit = port.limits.of(kind);
+        if kind == MessageKind::Response && chunk.rest > 0 && self.channel.take_room(id) {
+            limit.assured = limit.max;
+        }
+        let Some(message) = self.messages.add(kind, chunk, limit) else {
             return;
         };
         let channel = self.channel.clone();

@@ -50,6 +50,12 @@ impl KeyPrefixes {
             && self.exceptions.as_ref().is_none_or(|it| !it.contains(key))
     }
 
+    /// True if a key can start both with `prefix` and with one of the prefixes.
+    pub fn overlaps(&self, prefix: &str) -> bool {
+        self.iter()
+            .any(|it| it.starts_with(prefix) || prefix.starts_with(it))
+    }
+
     /// Iterates over the prefixes in byte order.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.prefixes.iter().map(String::as_str)

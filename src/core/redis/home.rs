@@ -28,6 +28,7 @@ pub use self::peers::SitePeers;
 pub use self::queues::TakeoverRefusal;
 use super::election::{Election, Outgoing, Surroundings, Timing};
 use crate::core::Millis;
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::clock::Clock;
 pub use crate::core::id::Scope;
 use crate::core::id::{Address, Zone};
@@ -63,6 +64,8 @@ pub enum Place {
     OutOfReach,
     /// The command has a global key, but the settings give such keys to none of the sites.
     NoGlobalSite,
+    /// The settings of this peer give the command's keys to another site than this node's do.
+    Disputed(Address),
     /// This node runs the previous release, and may act as a home for the command's keys.
     OldPeer(Address),
 }
@@ -98,6 +101,8 @@ pub struct Homes {
     assignments: Assignments,
     /// The site that the settings name for the global keys.
     global_site: Option<Zone>,
+    /// The prefixes and the word of the global keys, as the report names them.
+    global_names: KeyPrefixes,
     /// The election messages to send, each with the site that it concerns.
     outbox: Vec<(Zone, Outgoing)>,
 }
@@ -122,6 +127,7 @@ impl Homes {
             awaits_sites_since: None,
             assignments: Assignments::default(),
             global_site: None,
+            global_names: KeyPrefixes::default(),
             outbox: Vec::new(),
         }
     }
@@ -234,6 +240,9 @@ impl Homes {
         let must_wait = is_decision && self.awaits_sites();
         let is_barred = is_decision && self.is_out_of_reach(keys, now);
         match old_peer {
+            _ if is_decision && let Some(peer) = self.dissenter(keys, site) => {
+                Place::Disputed(peer)
+            }
             _ if is_barred && must_wait => Place::Wait,
             _ if is_barred => Place::OutOfReach,
             Some(peer) if is_decision => Place::OldPeer(peer),

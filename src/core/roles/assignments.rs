@@ -56,6 +56,11 @@ impl Assignments {
         &self.0[index].site
     }
 
+    /// Returns the prefixes of the assignment at `index`.
+    pub fn prefixes_at(&self, index: usize) -> &KeyPrefixes {
+        &self.0[index].prefixes
+    }
+
     /// Returns the site of `keys` if they have the role `queue`.
     pub fn queue_site(&self, keys: KeyHome) -> Option<&Zone> {
         match keys {

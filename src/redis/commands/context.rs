@@ -154,12 +154,14 @@ impl<'a> Context<'a> {
     }
 
     /// True if an outage closes the client's connection instead of giving an error reply. This
-    /// applies to databases that hold job queues.
+    /// applies to databases that hold job queues, but not after a confirmed write of the pipeline,
+    /// which the client would then send again.
     pub(crate) fn closes_in_outages(&self) -> bool {
         let site = &self.port.site;
         let database = self.client.database;
-        site.is_queue(database)
-            || site.job_databases.contains(database) && self.has_other_sites() != Ok(true)
+        let has_jobs = site.is_queue(database)
+            || site.job_databases.contains(database) && self.has_other_sites() != Ok(true);
+        has_jobs && !self.client.writes.is_any_confirmed
     }
 
     /// True unless the cluster has only this node's site.

@@ -39,8 +39,7 @@ pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {
 /// Returns the `maxmemory-policy` that describes how keys of the selected database are evicted.
 pub(crate) fn eviction_policy(context: &Context) -> &'static str {
     let database = context.client.database.prefix(b"");
-    let overlaps = |prefix: &str| database.starts_with(prefix) || prefix.starts_with(&database);
-    if context.port.roles.evictable.iter().any(overlaps) {
+    if context.port.roles.evictable.overlaps(&database) {
         "allkeys-lru"
     } else {
         "noeviction"

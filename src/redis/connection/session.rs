@@ -133,6 +133,7 @@ impl<'a> Session<'a> {
 
     pub(super) fn end_pipeline(&mut self) {
         self.pipeline = Pipeline::New;
+        self.context.client.writes.is_any_confirmed = false;
         self.is_closing |= self.has_stale_settings;
     }
 

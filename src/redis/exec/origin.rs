@@ -12,6 +12,9 @@ use crate::redis::resp::output::Output;
 /// Replies are sent once they have this size, even if further requests are ready.
 pub(crate) const SEND_BYTES: usize = 64 << 10;
 
+/// A node takes a peer's response up to this size even if it has no room in its budget.
+pub(crate) const ASSURED_BYTES: usize = 2 * SEND_BYTES;
+
 /// Buffered replies are sent after this time at the latest, because clients resend a pipeline that
 /// gets no reply for too long.
 const SEND_INTERVAL: Duration = Duration::from_millis(200);

@@ -241,7 +241,9 @@ impl Transaction<'_> {
                     context.out.rewind(start);
                     return Err(error);
                 }
-                if !error.is_ordinary() {
+                // The writes go on without the result of a read that has found no room.
+                let is_only_reply = !command.usage.writes() && context.has_had_effect();
+                if !(error.is_ordinary() || is_only_reply && error.lacks_room()) {
                     outcome = Outcome::Stopped;
                 }
                 report::warn(context, Some(command), &error);

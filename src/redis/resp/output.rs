@@ -3,7 +3,8 @@
 //!
 //! A command encodes its reply straight into the buffer, so a large reply needs no intermediate
 //! copy. Only a reply that contains data can be refused for lack of memory. A command therefore
-//! writes such a reply before it changes anything, and the reply is discarded if the command fails.
+//! writes such a reply before it changes anything, and the reply is discarded if the command fails. Once
+//! a transaction or script has written, its replies may overdraw the budget.
 
 mod reply;
 
@@ -12,6 +13,7 @@ use super::error::{CommandError, CommandResult, OVERFLOW};
 use super::outage::Outage;
 use crate::budget::{Charge, ResponseBudget};
 use crate::redis::lua::{CallReply, ReplyItem};
+use crate::service::MustFinish;
 
 /// The buffer's memory is counted against the response budget in units of this size. A smaller
 /// buffer is not counted, so small replies work while the budget is used up.
@@ -53,6 +55,7 @@ pub(crate) struct Output {
     /// The bytes of the stored values that the running command keeps in memory.
     pinned: usize,
     charge: Charge,
+    must_finish: MustFinish,
     /// The buffer may grow to just below this size without a further charge to the budget.
     granted: usize,
     /// The most bytes that one reply may have.
@@ -67,7 +70,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    pub(crate) fn new(budget: &ResponseBudget, limit: usize) -> Self {
+    pub(crate) fn new(budget: &ResponseBudget, limit: usize, must_finish: MustFinish) -> Self {
         Self {
             is_resp3: false,
             encoding: Encoding::Resp,
@@ -76,6 +79,7 @@ impl Output {
             dropped: 0,
             pinned: 0,
             charge: budget.charge(),
+            must_finish,
             granted: CHARGE_BYTES,
             limit,
             reply_start: 0,
@@ -276,7 +280,11 @@ impl Output {
 
     fn charge_for(&mut self, added: usize) -> bool {
         let charged = (self.size() + self.pinned + added) / CHARGE_BYTES * CHARGE_BYTES;
-        let fits = self.charge.set(charged);
+        let fits = if self.must_finish.get() {
+            self.charge.overdraw(charged)
+        } else {
+            self.charge.set(charged)
+        };
         self.granted = if fits { charged + CHARGE_BYTES } else { 0 };
         fits
     }

@@ -177,6 +177,7 @@ impl Dispatch<'_, '_, '_> {
         let home = match (place, self.origin) {
             (Place::OutOfReach, _) => Err(CommandError::QueueOutOfReach)?,
             (Place::NoGlobalSite, _) => Err(CommandError::unsupported(reasons::NO_GLOBAL_SITE))?,
+            (Place::Disputed(peer), _) => Err(CommandError::unsupported(reasons::disputed(peer)))?,
             (Place::OldPeer(peer), _) => Err(CommandError::OldPeer(peer))?,
             // Only the client's node waits, because only it can tell whether the client stays.
             (Place::Home(_) | Place::Wait | Place::Here, Origin::Peer) | (_, Origin::OtherSite) => {

@@ -58,6 +58,10 @@ fn handle(
         SiteEvent::CommandsRelayed(relayed) => threads.start(relayed, executor),
         SiteEvent::ScriptShared(message) => site.scripting.receive(&message.bytes),
         SiteEvent::ScriptsFlushed => site.scripting.cache().flush(false),
+        SiteEvent::ScriptsKilled => {
+            let executor = executor.clone();
+            spawn_local(async move { executor.port.site.scripting.kills.kill().await });
+        }
         SiteEvent::MessagePublished(channel, id, message) => {
             arrivals.receive(&channel, id, &message);
         }

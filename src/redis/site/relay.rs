@@ -1,11 +1,15 @@
 //! Sends commands to another node in one message, and applies the response (protocol §27).
 
+use std::time::Duration;
+
 use tokio::sync::mpsc;
+use tokio::time::sleep;
 
 use super::retries::Setback;
 use crate::core::id::Address;
 use crate::core::wire::relay::{
-    MessageKind, RelayRefusal, RelayRequest, RelayResponse, RelaySender, decode_head, encode_head,
+    MessageKind, RelayFrame, RelayRefusal, RelayRequest, RelayResponse, RelaySender, decode_head,
+    encode_head,
 };
 use crate::redis::commands::context::Context;
 use crate::redis::commands::keys::watch;
@@ -15,6 +19,7 @@ use crate::redis::exec::transaction::Transaction;
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, LONG_SPAN};
 use crate::redis::resp::outage::Outage;
+use crate::redis::state::site::SiteState;
 use crate::service::SharedMetadata;
 use crate::service::site::{CallbackRequest, RelayFailure};
 
@@ -22,6 +27,9 @@ use crate::service::site::{CallbackRequest, RelayFailure};
 type Sent = Result<usize, Setback>;
 
 const NOT_TAKEN: Setback = Setback::Declined(CommandError::NoHome);
+
+/// The interval at which a SCRIPT KILL is passed on to another site, until the script has ended.
+const KILL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The commands of one message: consecutive ones with the same home, or one transaction.
 #[derive(Debug)]
@@ -76,7 +84,13 @@ impl<'r> OutgoingRelay<'r> {
         }
         let history = &context.port.assigned_metadata;
         history.follow(&context.port.metadata);
-        let count = (self.send(home, RelaySender::OtherSite, None, context)).await?;
+        let site = &context.port.site;
+        let has_script = self.keyed().iter().any(|it| it.usage.needs_script_grant());
+        let count = tokio::select! {
+            biased;
+            sent = self.send(home, RelaySender::OtherSite, None, context) => sent?,
+            never = pass_kills_on(site, home), if has_script => match never {},
+        };
         Box::pin(context.store.catch_up_with(history)).await;
         Ok(count)
     }
@@ -164,6 +178,9 @@ impl<'r> OutgoingRelay<'r> {
             history.add_written(&response.written);
         }
         context.caller.written.merge(&response.written);
+        if !matches!(sent.sender, RelaySender::Home(..)) {
+            context.client.writes.judge(&context.caller.written, true);
+        }
         context.watches.adopt(response.watched);
         context.client.name = response.name;
         context.client.database =
@@ -173,5 +190,16 @@ impl<'r> OutgoingRelay<'r> {
             context.out.cut(Outage::of_label(&cause));
         }
         Ok(Ok(response.answered))
+    }
+}
+
+/// Lets this site's SCRIPT KILL reach a script that runs at the other site's `home`.
+async fn pass_kills_on(site: &SiteState, home: Address) -> ! {
+    let script = site.scripting.kills.register();
+    loop {
+        sleep(KILL_INTERVAL).await;
+        if let Some(channel) = site.handle.channel_to(home).filter(|_| script.is_killed()) {
+            channel.post(RelayFrame::KillScripts, None);
+        }
     }
 }

@@ -51,6 +51,8 @@ pub(crate) async fn settle(context: &mut Context<'_>) -> Result<(), InDoubt> {
         .await_confirmed(permit.term(), shards, context.held.began_at)
         .await;
     context.held.settle(result.is_err());
+    let written = &context.caller.written;
+    context.client.writes.judge(written, result.is_ok());
     result
 }
 
@@ -61,8 +63,11 @@ pub(crate) async fn settle(context: &mut Context<'_>) -> Result<(), InDoubt> {
 /// If the disk has failed, or a reply in doubt cannot be replaced, as that of a blocking or a
 /// delegated command. The connection must close.
 pub(crate) async fn release(context: &mut Context<'_>) -> Result<(), ServiceError> {
-    if !context.store.confirm(&mut context.caller).await? && !context.held.doubt_writes() {
-        return Err(ServiceError::ForwardUnanswered);
+    if !context.store.confirm(&mut context.caller).await? {
+        context.client.writes.is_any_confirmed = false;
+        if !context.held.doubt_writes() {
+            return Err(ServiceError::ForwardUnanswered);
+        }
     }
     let doubted = context.held.take_doubted();
     let Some(start) = doubted.first().map(|it| it.range.start) else {

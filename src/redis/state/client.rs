@@ -6,7 +6,9 @@ use std::sync::atomic::Ordering;
 
 use super::PortState;
 use super::usage::Usage;
+use crate::core::clock::Clock;
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::wire::relay::{RelayedClient, decode_head, encode_head};
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
@@ -27,7 +29,24 @@ pub(crate) struct ClientState {
     /// True if the client's access token has changed since the client's subscriptions were last
     /// checked against the grants.
     pub(crate) has_new_token: bool,
+    pub(crate) writes: PipelineWrites,
     login: Login,
+}
+
+/// Tells whether a client's present pipeline has had an effect for certain.
+#[derive(Debug, Default)]
+pub(crate) struct PipelineWrites {
+    pub(crate) is_any_confirmed: bool,
+    /// The timestamp of the client's latest write that is known to be confirmed or in doubt.
+    judged_until: Timestamp,
+}
+
+impl PipelineWrites {
+    /// Records whether those of the client's writes that are new in `written` are confirmed.
+    pub(crate) fn judge(&mut self, written: &Clock, are_confirmed: bool) {
+        let former = std::mem::replace(&mut self.judged_until, written.highest());
+        self.is_any_confirmed |= are_confirmed && former < self.judged_until;
+    }
 }
 
 #[derive(Debug)]
@@ -50,6 +69,7 @@ impl ClientState {
             has_listed_masters: false,
             is_at_sentinel: false,
             has_new_token: false,
+            writes: PipelineWrites::default(),
             login: Login::Anonymous,
         }
     }
@@ -69,6 +89,10 @@ impl ClientState {
             has_listed_masters: false,
             is_at_sentinel: false,
             has_new_token: false,
+            writes: PipelineWrites {
+                is_any_confirmed: client.has_confirmed_write,
+                judged_until: Timestamp::ZERO,
+            },
             login: Login::Relayed(grants),
         })
     }
@@ -82,6 +106,7 @@ impl ClientState {
             database: self.database.to_byte(),
             name: self.name.clone(),
             is_resp3,
+            has_confirmed_write: self.writes.is_any_confirmed,
             grants: self.grants().map(|it| encode_head(it, 0).into()),
         }
     }

@@ -1,7 +1,9 @@
 //! The frames of a connection that do not pass through the actor's mailbox.
 
 use bytes::Bytes;
-use causet::core::wire::relay::{Chunk, Condition, CopyRequest, MessageKind, RelayFrame};
+use causet::core::wire::relay::{
+    Chunk, Condition, CopyRequest, MessageKind, RelayFrame, ResponseOffer,
+};
 use causet::messages::lifecycle::Halt;
 use causet::messages::relay_channel::RelayFailure;
 use causet::messages::site::SiteEvent;
@@ -90,6 +92,40 @@ fn the_end_of_a_replaced_connection_leaves_only_its_own_requests_unanswered() {
         new.send([RelayFrame::Chunk(MessageKind::Response, chunk)])
             .await;
         assert_eq!(echoed.await.unwrap(), Ok(Bytes::from("GET")));
+    });
+}
+
+#[test]
+fn an_offered_response_is_accepted_and_a_kill_reaches_the_port() {
+    in_virtual_time(async {
+        let (mut rig, mut home) = Rig::sender().await;
+        let channel = rig.view.get().channels[&address(2)].clone();
+        let response = actix_rt::spawn(async move {
+            let response = channel.request(MessageKind::Request, "RPOP".into(), None);
+            response.await.map(|it| it.bytes.len())
+        });
+        let RelayFrame::Chunk(_, Chunk { id: request, .. }) = home.next().await else {
+            panic!("the home has got no request");
+        };
+        let bytes = RELAY_MAX_BYTES;
+        let offer = ResponseOffer {
+            id: 7,
+            request,
+            bytes,
+        };
+        home.send([RelayFrame::Offer(offer)]).await;
+        assert!(matches!(
+            home.next().await,
+            RelayFrame::Chunk(MessageKind::Response, Chunk { id: 7, .. })
+        ));
+        let chunks = Chunk::split(request, vec![b'x'; bytes].into());
+        home.send(chunks.map(|it| RelayFrame::Chunk(MessageKind::Response, it)))
+            .await;
+        assert_eq!(response.await.unwrap(), Ok(bytes));
+
+        home.send([RelayFrame::KillScripts]).await;
+        let mut events = std::iter::from_fn(|| rig.events.try_recv().ok());
+        assert!(events.any(|it| matches!(it, SiteEvent::ScriptsKilled)));
     });
 }
 

@@ -2,7 +2,7 @@
 
 use causet::core::clock::Clock;
 use causet::core::redis::home::TakeoverRefusal;
-use causet::core::roles::{Assignments, KeyHome};
+use causet::core::roles::{Assignments, KeyHome, KeyRoles};
 use causet::core::wire::relay::{QueueReport, RelayFrame, Takeover, WaiterMessage};
 use causet::messages::site::{SiteEvent, TakeOver};
 
@@ -13,7 +13,11 @@ use crate::support::{in_virtual_time, pass};
 /// Returns a node that has run for long without the site of its queue, west, and its roles.
 async fn without_west() -> (Rig, QueueReport) {
     let queues = Assignments::default().with_queues([(zone("west"), "redis/3/".to_owned())]);
-    let homes = homes().with_keys(&queues, None);
+    let roles = KeyRoles {
+        assignments: queues,
+        ..KeyRoles::default()
+    };
+    let homes = homes().with_keys(&roles, None);
     let roles = homes.report.queues.clone();
     let rig = Rig::start_with(homes);
     pass(20_000).await;

@@ -8,9 +8,10 @@
 
 use super::Homes;
 use crate::core::Millis;
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Address, Zone};
 use crate::core::redis::election::LAST_RESORT_MS;
-use crate::core::roles::{Assignments, KeyHome};
+use crate::core::roles::{KeyHome, KeyRoles};
 use crate::core::wire::relay::{SiteReport, Takeover};
 
 /// The reason why this node's site may not take over the job queues of another site. Nothing was
@@ -39,15 +40,32 @@ pub enum TakeoverRefusal {
 }
 
 impl Homes {
-    /// Records the settings that give keys to a site: the assigned prefixes, and the site of the
-    /// global keys.
+    /// Records the settings that give keys to a site: the `roles`, and the site of the global keys.
     #[must_use]
-    pub fn with_keys(mut self, assignments: &Assignments, global_site: Option<Zone>) -> Self {
-        let queues = assignments.queues();
-        self.report.queues.roles = queues.map(|it| (it.0.clone(), it.1.to_owned())).collect();
-        self.assignments = assignments.clone();
+    pub fn with_keys(mut self, roles: &KeyRoles, global_site: Option<Zone>) -> Self {
+        let owned = |(site, prefix): (&Zone, &str)| (site.clone(), prefix.to_owned());
+        // The word takes the form of a prefix that no key of the Redis port has.
+        let word = roles.global.word.as_ref().map(|it| format!(":{it}:"));
+        self.global_names = KeyPrefixes::new(roles.global.prefixes.iter().chain(word.as_deref()));
+        let names = self.global_names.iter();
+        let global = names.filter_map(|it| Some((global_site.as_ref()?, it)));
+        self.report.queues.served = roles.assignments.pairs().chain(global).map(owned).collect();
+        self.report.queues.roles = roles.assignments.queues().map(owned).collect();
+        self.assignments = roles.assignments.clone();
         self.global_site = global_site;
         self
+    }
+
+    /// Returns a linked peer whose settings give some of `keys` to another site than `site`.
+    pub(super) fn dissenter(&self, keys: KeyHome, site: &Zone) -> Option<Address> {
+        let own = match keys {
+            KeyHome::Assigned(index) => self.assignments.prefixes_at(index),
+            KeyHome::Global | KeyHome::Site | KeyHome::Several => &self.global_names,
+        };
+        let contradicts = |(other, prefix): &(Zone, String)| other != site && own.overlaps(prefix);
+        let mut peers = self.peers.linked();
+        let dissenter = peers.find(|(_, it)| it.queues.served.iter().any(contradicts));
+        dissenter.map(|it| it.0)
     }
 
     /// Returns the site that serves `keys`. Returns `None` for global keys if the cluster has

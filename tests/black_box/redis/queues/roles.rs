@@ -137,6 +137,53 @@ fn a_site_that_is_cut_off_from_a_queue_reads_it_and_adds_to_it_but_takes_nothing
 }
 
 #[test]
+fn a_failure_after_a_confirmed_write_of_its_pipeline_is_an_error_reply() {
+    timeouts::detect_silence();
+    let nodes = ["east", "west", "west"].map(|it| redis::site_node(it, ROLES));
+    let mut cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    cluster[0].kill();
+    await_warning(&cluster[1], "site west cannot reach the queues of east");
+    redis::await_home_among(&cluster, &[1, 2], "site");
+    for node in [1, 2] {
+        let mut client = begin(&cluster[node], "RPUSH jobs a\nINCR id");
+        client.expect_next(&node.to_string());
+        assert_eq!(client.receive().unwrap().code(), Some("TRYAGAIN"));
+        client.send("INCR id\n").unwrap();
+        assert!(client.gets_closed(), "the next pipeline has had no effect");
+    }
+}
+
+#[test]
+fn regions_that_each_name_themselves_hand_out_no_job_and_no_lock() {
+    let nodes = ["east", "west"].map(|site| {
+        let queue = format!("2=queue:{site}");
+        let settings = [
+            ("redis-db", &*queue),
+            ("redis-global-word", "global"),
+            ("redis-global-site", site),
+        ];
+        redis::site_node(site, &settings)
+    });
+    let cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    for node in cluster.iter() {
+        Client::of(node).select(2).run_all(["RPUSH jobs a"]);
+        for (database, command, setting) in [
+            (2, "LPOP jobs", "--redis-db"),
+            (2, "BRPOP jobs 1", "--redis-db"),
+            (0, "SET global:lock 1 NX", "--redis-global-site"),
+        ] {
+            let reply = Client::of(node).select(database).call(command).to_string();
+            assert!(
+                reply.starts_with("-UNSUPPORTED") && reply.contains(setting),
+                "{command}: {reply}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_take_over_drains_a_lost_site_outlasts_a_restart_and_ends_when_the_site_is_back() {
     timeouts::detect_silence();
     let nodes = ["east", "west", "west"].map(|it| redis::site_node(it, ROLES));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::held_script::{ScriptInSpan, foreign_names};
+use super::held_script::{HeldScript, ScriptInSpan, foreign_names};
 use super::{clients, counted, home_first};
 use crate::support::redis::{self, Client, await_home_among};
 use crate::support::waiting::sleep;
@@ -184,6 +184,51 @@ fn script_kill_ends_an_endless_writer_and_spares_a_script_that_ends_within_its_s
     assert!(reply.to_string().contains("SCRIPT KILL"), "{reply}");
     assert_eq!(reply.code(), Some("INDOUBT"));
     operator.expect("SET n free", "OK");
+}
+
+#[test]
+fn script_kill_at_any_node_of_a_site_ends_its_clients_script_on_another_sites_queue() {
+    slots::HEAVY.take_slot();
+    let roles = [("redis-db", "2=queue:east")];
+    let nodes = ["east", "west", "west"].map(|it| redis::site_node(it, &roles));
+    let cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    let node = &cluster[3 - await_home_among(&cluster, &[1, 2], "site")];
+    let mut endless = Client::of(node).select(2);
+    endless
+        .send(redis::encode(&["EVAL", ENDLESS_WRITER, "1", "n"]))
+        .unwrap();
+    until(TIMEOUT, "the script has begun", || {
+        counted(&cluster[0], &["commands_total", "\"INCR\""]) > 0
+    });
+    Client::of(node).expect("SCRIPT KILL", "OK");
+    let reply = endless.receive().unwrap();
+    assert!(reply.to_string().contains("SCRIPT KILL"), "{reply}");
+}
+
+#[test]
+fn a_write_that_waits_for_the_key_of_a_long_script_is_dropped_if_its_client_has_gone() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::site(2, &[]);
+    let nodes = home_first::<2>(&cluster).map(|it| &cluster[it]);
+    let home = nodes[0];
+    // The script outlasts its span, after which writes wait only for their keys.
+    let script = HeldScript::start(home, "n", "", "");
+    until(TIMEOUT, "the span has ended", || {
+        home.put("probe", "1", &Metadata::none()).status < 300
+    });
+    let writers = nodes.map(|node| {
+        Client::of(node).send("INCRBY n 100\r\n").unwrap();
+        let mut writer = Client::of(node);
+        writer.send("INCR n\r\n").unwrap();
+        writer
+    });
+    sleep(4 * LONG);
+    script.finish(home);
+    for mut writer in writers {
+        assert!(writer.receive().unwrap().number().is_some());
+    }
+    Client::of(home).expect("GET n", "2");
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! A home without room for a reply stays the only node that runs commands.
+//! Clients that do not read their replies fill a node's budget. The home stays the only node that
+//! runs commands, and a command that has had an effect still gets its reply.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
@@ -6,7 +7,7 @@ use std::thread;
 use super::{SMALL_BUDGETS, counted, home_first};
 use crate::support::redis::{self, Client};
 use crate::support::waiting::SetOnDrop;
-use crate::support::{TIMEOUT, slots, until};
+use crate::support::{Cluster, Replica, TIMEOUT, slots, until};
 
 #[test]
 fn no_number_repeats_while_slow_readers_leave_the_home_no_room_for_a_relayed_reply() {
@@ -60,4 +61,61 @@ fn no_number_repeats_while_slow_readers_leave_the_home_no_room_for_a_relayed_rep
         .find(|(expected, drawn)| expected != drawn);
     assert_eq!(first_wrong, None);
     assert_eq!(counted(other, &["commands_total", "INCR"]), 0);
+}
+
+/// Starts a site of two nodes, and stores a `page` of 1.5 MB.
+fn site_with_page() -> (Cluster, String) {
+    slots::HEAVY.take_slot();
+    let settings = [SMALL_BUDGETS, &[("redis-db", "2=queue:east")]].concat();
+    let cluster = redis::site(2, &settings);
+    let page = redis::incompressible(1_500_000);
+    Client::of(&cluster[0]).run_all([format!("SET page {page}")]);
+    (cluster, page)
+}
+
+/// Returns clients whose unread replies leave `node` no room for another page.
+fn fill_budget(node: &Replica) -> Vec<Client> {
+    let mut readers = Vec::new();
+    until(4 * TIMEOUT, "the node lacks room", || {
+        for _ in 0..4 {
+            let mut slow = Client::of(node);
+            slow.send("GET page\r\n".repeat(20)).unwrap();
+            readers.push(slow);
+        }
+        Client::of(node).call("GET page").code() == Some("TRYAGAIN")
+    });
+    readers
+}
+
+#[test]
+fn each_large_job_reaches_its_worker_through_a_node_without_room() {
+    let (cluster, job) = site_with_page();
+    let [home, other] = home_first(&cluster).map(|it| &cluster[it]);
+    let pops = ["RPOP jobs", "BRPOPLPUSH jobs active 0"].repeat(3);
+    let mut producer = Client::of(home).select(2);
+    for _ in &pops {
+        producer.run_all([format!("LPUSH jobs {job}")]);
+    }
+    let _readers = fill_budget(other);
+    let mut worker = Client::of(other).select(2);
+    for pop in pops {
+        assert!(worker.call(pop).bytes() == job.as_bytes(), "{pop}");
+    }
+    worker.expect("LLEN jobs", "0");
+}
+
+#[test]
+fn a_transaction_or_script_that_has_written_goes_on_without_room_for_what_it_reads() {
+    let (cluster, page) = site_with_page();
+    let nodes = home_first::<2>(&cluster).map(|it| &cluster[it]);
+    let script = "redis.call('DECR', KEYS[1]) local page = redis.call('GET', KEYS[3]) \
+                  redis.call('INCR', KEYS[2]) return #page";
+    let _readers = nodes.map(fill_budget);
+    for node in nodes {
+        let mut client = Client::of(node);
+        let replies = client.pipeline(["MULTI", "DECR a", "GET page", "INCR b", "EXEC"]);
+        assert!(replies[4].items()[1].bytes() == page.as_bytes());
+        assert_eq!(client.eval(script, "3 a b page").number(), Some(1_500_000));
+    }
+    Client::of(nodes[0]).expect("MGET a b", "[-4 4]");
 }

@@ -1,6 +1,6 @@
 //! The keys that one site serves for all sites.
 
-use super::node::{EAST_KEYS, Node, WEST_KEYS, WEST_QUEUE, address, assignments, report, zone};
+use super::node::{EAST_KEYS, Node, WEST_KEYS, WEST_QUEUE, address, report, roles, zone};
 use crate::core::redis::election::LAST_RESORT_MS;
 use crate::core::redis::home::{Place, TICK_MS};
 use crate::core::roles::KeyHome;
@@ -25,6 +25,26 @@ fn a_home_stands_in_for_another_site_only_while_that_is_out_of_reach() {
     assert_eq!(places(&node, WEST_KEYS), [Place::Wait; 2]);
     node.pass(3 * TICK_MS);
     assert_eq!(places(&node, WEST_KEYS), [Place::Here; 2]);
+}
+
+#[test]
+fn no_decision_runs_while_a_linked_peer_gives_its_keys_to_another_site() {
+    let disputed = [Place::Here, Place::Disputed(address(3))];
+    for (site, prefix, expected) in [
+        ("west", "keys/east", disputed),
+        ("west", "keys/", disputed),
+        ("west", "keys/east/a", disputed),
+        ("east", "keys/east", [Place::Here; 2]),
+        ("west", "keys/west", [Place::Here; 2]),
+    ] {
+        let mut node = Node::home();
+        let mut west = report("west", Some(1));
+        west.queues.served = [(zone(site), prefix.to_owned())].into();
+        node.link(3, west);
+        assert_eq!(places(&node, EAST_KEYS), expected, "{site}={prefix}");
+        node.unlink(3);
+        assert_eq!(places(&node, EAST_KEYS), [Place::Here; 2]);
+    }
 }
 
 #[test]
@@ -65,7 +85,7 @@ fn global_keys_belong_to_the_named_site_or_else_to_the_only_one() {
         ("west", Some("west"), Some("west")),
     ] {
         let mut node = Node::knowing(&[(2, "east"), (3, other)]);
-        node.homes = node.homes.with_keys(&assignments(), named.map(zone));
+        node.homes = node.homes.with_keys(&roles(), named.map(zone));
         node.pass(TICK_MS);
         assert_eq!(
             node.homes.site_of(KeyHome::Global),

@@ -8,7 +8,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::{Address, Zone};
 use crate::core::redis::home::{Homes, Place, TICK_MS};
 use crate::core::replica::ReplicaHealth;
-use crate::core::roles::{Assignments, KeyHome};
+use crate::core::roles::{Assignments, KeyHome, KeyRoles};
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::Topology;
 use crate::core::testing::{member, writer};
@@ -29,9 +29,12 @@ pub(super) const EAST_KEYS: KeyHome = KeyHome::Assigned(2);
 pub(super) const WEST_KEYS: KeyHome = KeyHome::Assigned(3);
 
 /// Gives a queue and a prefix of `--redis-home` to each of east and west.
-pub(super) fn assignments() -> Assignments {
+pub(super) fn roles() -> KeyRoles {
     let of_both = |kind| ["east", "west"].map(|it| (zone(it), format!("{kind}/{it}")));
-    Assignments::new(of_both("keys")).with_queues(of_both("queue"))
+    KeyRoles {
+        assignments: Assignments::new(of_both("keys")).with_queues(of_both("queue")),
+        ..KeyRoles::default()
+    }
 }
 
 fn settings(site: &str) -> SiteMember {
@@ -63,7 +66,7 @@ impl Node {
     /// Returns a node before its first tick, which knows the sites of the given members.
     pub(super) fn knowing(sites: &[(u16, &str)]) -> Self {
         Self {
-            homes: Homes::new(address(1), settings("east"), 1_000).with_keys(&assignments(), None),
+            homes: Homes::new(address(1), settings("east"), 1_000).with_keys(&roles(), None),
             health: ReplicaHealth {
                 generation: writer(1).generation,
                 clock: Timestamp::from_ms(1_000_000),

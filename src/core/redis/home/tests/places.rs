@@ -1,7 +1,7 @@
 //! The place of each kind of command, in each situation of a node.
 
 use super::node::{
-    EAST_KEYS, EAST_QUEUE, Node, WEST_KEYS, WEST_QUEUE, address, assignments, report, zone,
+    EAST_KEYS, EAST_QUEUE, Node, WEST_KEYS, WEST_QUEUE, address, report, roles, zone,
 };
 use crate::core::redis::election::LAST_RESORT_MS;
 use crate::core::redis::home::Place::{self, Here, NoGlobalSite, OutOfReach, Wait};
@@ -23,7 +23,7 @@ const KEYS: [KeyHome; 6] = [
 /// Checks the places of plain commands and of decisions on [`KEYS`]. West has the global keys.
 #[track_caller]
 fn assert_places(node: &Node, plain: [Place; 6], decisions: [Place; 6]) {
-    let homes = (node.homes.clone()).with_keys(&assignments(), Some(zone("west")));
+    let homes = (node.homes.clone()).with_keys(&roles(), Some(zone("west")));
     let places = |is_decision| KEYS.map(|it| homes.place(it, is_decision, node.now));
     assert_eq!([places(false), places(true)], [plain, decisions]);
 }
