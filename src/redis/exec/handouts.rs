@@ -12,9 +12,9 @@ use crate::redis::commands::spec::Flags;
 use crate::redis::commands::{lists, reasons};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
-const DOUBLED: &str = "each site would hand out the same jobs";
+const DOUBLED: &str = "each region would hand out the same jobs or IDs";
 const EVICTED: &str = "the key is evictable, so a full store would drop jobs";
-const TRIMMED: &str = "another site's pushes can shift the list after it was read, so unread \
+const TRIMMED: &str = "another region's pushes can shift the list after it was read, so unread \
     elements would be lost; send LRANGE and LTRIM in one MULTI, or move the list";
 
 /// The group of commands in which a command runs.

@@ -157,7 +157,7 @@ fn a_refused_pop_names_the_queue_database_of_its_site_and_the_status_shows_all_r
 
 #[test]
 fn without_a_queue_database_a_refused_pop_advises_a_flag_that_serves_it() {
-    for (settings, number) in [(&[][..], 0), (&[("redis-global", "redis/0/global:")], 2)] {
+    for (settings, number) in [(&[][..], 2), (&[("redis-global", "redis/2/global:")], 3)] {
         let site = queues::two_sites(settings);
         let advice = Client::of(&site[0]).call("LPOP celery").to_string();
         let mut words = advice.split(' ').skip_while(|it| *it != "--redis-db");
