@@ -448,7 +448,7 @@ fn a_site_serves_beside_earlier_members_that_own_a_whole_shard() {
     cluster.await_connected();
     cluster.await_watermarks();
     await_level(&cluster, 5);
-    let names = differential::commands_of(&cluster[1]);
+    let names = differential::commands_of_several_regions(&cluster[1]);
     let mut site = Site::new(&cluster, 0);
     for owner in [0, 2] {
         replace_redis_program(&mut cluster, owner, &current());

@@ -353,10 +353,18 @@ fn compare_to_the_end(mut pair: Pair, mut generator: Generator, names: &BTreeSet
 fn compare_in(protocol: u64) {
     slots::HEAVY.take_slot();
     let cluster = redis::sharded(SETTINGS);
-    // Each node is a region, so these commands are refused. The tests of one site compare them.
-    let mut names = commands_of(&cluster[0]);
+    compare_at(
+        &cluster[0],
+        protocol,
+        &commands_of_several_regions(&cluster[0]),
+    );
+}
+
+/// Leaves out the commands that several regions refuse. The tests of one site compare those.
+pub(crate) fn commands_of_several_regions(node: &Replica) -> BTreeSet<String> {
+    let mut names = commands_of(node);
     names.retain(|it| !["zpopmin", "zpopmax", "zmpop", "ltrim"].contains(&it.as_str()));
-    compare_at(&cluster[0], protocol, &names);
+    names
 }
 
 /// Restarts each node of a site while it is the home, and compares at another node meanwhile.
