@@ -121,7 +121,7 @@ pub struct Election {
     site: Surroundings,
     /// The earliest time of this node's next campaign.
     stands_at: Millis,
-    /// The last time at which this node let another candidate go first.
+    /// When this node last let another candidate go first; `None` once it hears a home.
     yielded_at: Option<Millis>,
     promotion: Option<Promotion>,
     outbox: Vec<Outgoing>,
@@ -283,6 +283,7 @@ impl Election {
         self.record = record;
         self.contacts.hear_home(Some(home), clock);
         self.stands_at = self.contacts.now + self.contacts.timing.promise_ms;
+        self.yielded_at = None;
         self.refuse_promotion(self.contacts.own.address);
         let grant = ElectionMessage::Grant(version, at);
         self.outbox.push((Some(home.address), grant));

@@ -23,6 +23,22 @@ fn a_member_succeeds_a_crashed_home_once_the_promises_have_ended() {
 }
 
 #[test]
+fn a_node_that_has_yielded_in_one_election_yields_in_the_next_too() {
+    let mut network = Network::settled(3, 0);
+    let [home, second, third] = network.cast();
+    let term = network.term(home);
+    network.poll(second, third, term + 1, PollKind::Trial);
+    network.poll(third, second, term + 1, PollKind::Trial);
+    network.pass(TICK_MS + STEP_MS);
+    network.crash(home);
+    // Both survivors stand before either has the other's poll.
+    network.delay(second, third, TICK_MS);
+    network.delay(third, second, TICK_MS);
+    let successor = network.await_successor(home, FAILOVER_MS + 4 * TICK_MS);
+    assert_eq!(network.term(successor), term + 1, "the vote was not split");
+}
+
+#[test]
 fn the_trials_of_an_isolated_node_do_not_disturb_the_home_at_its_return() {
     let mut network = Network::settled(3, 0);
     let [home, isolated] = network.cast();
