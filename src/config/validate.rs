@@ -15,8 +15,7 @@ use super::{
     ANY_ORIGIN, LogFormat, NumberSetting, PlainHttp, SETTINGS, Setting, SettingKind, SettingSource,
     Settings, SettingsError, SyncMode, Unit, is_ipv6,
 };
-use crate::core::accounting::global_keys::GlobalKeys;
-use crate::core::accounting::prefixes::KeyPrefixes;
+use crate::core::accounting::prefixes::{GlobalKeys, KeyPrefixes};
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::roles::KeyRoles;

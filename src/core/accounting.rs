@@ -11,12 +11,10 @@
 //! - [`memory`] chooses a countermeasure, such as eviction, as its resident memory nears the limit.
 //! - [`meter`] counts the work of a step, and `schedule` queues the slots that need a cleanup.
 //! - [`usage`] sums keys by prefix, and [`databases`] counts them by Redis database.
-//! - [`prefixes`] is the set of keys to which a setting applies, and [`global_keys`] are those
-//!   that one site serves for all.
+//! - [`prefixes`] is the set of keys to which a setting applies.
 //! - `stored_deps` is the compact form of a version's dependencies.
 
 pub mod databases;
-pub mod global_keys;
 pub mod memory;
 pub mod meter;
 pub mod prefixes;

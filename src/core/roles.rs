@@ -11,8 +11,7 @@ mod key_home;
 
 pub use self::assignments::Assignments;
 pub use self::key_home::KeyHome;
-use super::accounting::global_keys::GlobalKeys;
-use super::accounting::prefixes::KeyPrefixes;
+use super::accounting::prefixes::{GlobalKeys, KeyPrefixes};
 use crate::core::accounting::databases::is_redis_key;
 use crate::core::id::Key;
 use crate::core::store::is_cache_entry;

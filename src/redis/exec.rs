@@ -8,7 +8,6 @@
 mod carried_expiry;
 pub(crate) mod command;
 mod group;
-mod handouts;
 pub(crate) mod key_locks;
 mod listed;
 pub(crate) mod origin;

@@ -1,8 +1,10 @@
 //! The keys to which a setting applies, such as those that the operator has declared evictable.
 
+mod global_keys;
+
 use std::sync::Arc;
 
-use super::global_keys::GlobalKeys;
+pub use self::global_keys::GlobalKeys;
 use crate::core::id::Key;
 
 /// A set of key prefixes, from which the global keys may be excepted. The default is empty. Cheap to clone.

@@ -7,15 +7,24 @@
 //! transaction or script, because it is refused otherwise.
 
 use super::context::Context;
-use super::lists;
 use crate::core::id::Key;
 use crate::core::roles::KeyHome;
 use crate::time::{SystemClock, WallClock};
 
+/// Returns how many elements an LTRIM with these bounds removes, whatever the list's length. Any
+/// other form keeps a fixed number, as for a capped feed, and gives `None`.
+pub(crate) fn batch_size(bounds: [i64; 2]) -> Option<u64> {
+    match bounds {
+        [first, -1] if first > 0 => Some(first.unsigned_abs()),
+        [0, last] if last < -1 => Some(last.unsigned_abs() - 1),
+        _ => None,
+    }
+}
+
 /// Warns if an LTRIM appears to consume a batch that LRANGE has read, which can lose another site's
 /// elements. Call it before the LTRIM changes the list, whose length is `len`.
 pub(super) async fn inspect_trim(context: &Context<'_>, key: &Key, bounds: [i64; 2], len: usize) {
-    let Some(count) = lists::batch_size(bounds) else {
+    let Some(count) = batch_size(bounds) else {
         return;
     };
     // A delegated LTRIM is always examined, because the preceding LRANGE may have run on another

@@ -370,16 +370,6 @@ pub(crate) async fn lrem(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
     pops::remove(context, call.key(), answer).await
 }
 
-/// Returns how many elements an LTRIM with these bounds removes, whatever the list's length. Any
-/// other form keeps a fixed number, as for a capped feed, and gives `None`.
-pub(crate) fn batch_size(bounds: [i64; 2]) -> Option<u64> {
-    match bounds {
-        [first, -1] if first > 0 => Some(first.unsigned_abs()),
-        [0, last] if last < -1 => Some(last.unsigned_abs() - 1),
-        _ => None,
-    }
-}
-
 pub(crate) async fn ltrim(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let bounds = [call.integer(2)?, call.integer(3)?];
     let len = ask(context, call.key(), KeyQuery::Outline)

@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use super::command::Command;
+use super::command::{Command, Enclosure};
 use super::group::{self, GroupRun, Spread};
-use super::handouts::Enclosure;
 use super::key_locks::{KeyHash, KeyLockGuard};
 use super::{Executor, Within, report, room};
 use crate::core::metadata::Metadata;

@@ -7,9 +7,8 @@
 
 use futures::future::lazy;
 
-use super::command::Command;
+use super::command::{Command, Enclosure};
 use super::group::{self, GroupRun};
-use super::handouts::Enclosure;
 use super::origin::{Origin, SendTimer};
 use super::queue::CommandQueue;
 use super::route::Route;

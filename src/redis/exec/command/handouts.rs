@@ -3,13 +3,13 @@
 //! A pop is safe only on a key that one site serves, and that is never evicted. In a cluster of one
 //! site, that site serves all keys.
 
-use super::command::Command;
+use super::Command;
 use crate::core::id::Key;
 use crate::core::roles::KeyHome;
 use crate::core::write::boxes::integer;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::spec::Flags;
-use crate::redis::commands::{lists, reasons};
+use crate::redis::commands::{hazards, reasons};
 use crate::redis::resp::error::{CommandError, CommandResult};
 
 const DOUBLED: &str = "each region would hand out the same jobs or IDs";
@@ -19,7 +19,7 @@ const TRIMMED: &str = "another region's pushes can shift the list after it was r
 
 /// The group of commands in which a command runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Enclosure {
+pub(in crate::redis::exec) enum Enclosure {
     None,
     Transaction,
     Script,
@@ -64,5 +64,5 @@ fn sources<'c>(command: &'c Command, context: &Context) -> &'c [Key] {
 fn takes_batch(trim: &Command) -> bool {
     let bound = |index| integer(trim.request.argument(index));
     let bounds = bound(2).zip(bound(3));
-    bounds.is_some_and(|it| lists::batch_size(it.into()).is_some())
+    bounds.is_some_and(|it| hazards::batch_size(it.into()).is_some())
 }

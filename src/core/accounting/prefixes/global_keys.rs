@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::databases::REDIS_KEY_ROOT;
-use super::prefixes::KeyPrefixes;
+use super::KeyPrefixes;
+use crate::core::accounting::databases::REDIS_KEY_ROOT;
 use crate::core::id::Key;
 
 /// The set of the global keys. The default is empty. Cheap to clone.
