@@ -17,6 +17,7 @@ mod terms;
 mod transits;
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,9 +25,11 @@ use actix::{
     Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, StreamHandler, WrapFuture,
 };
 use futures::Stream;
+use futures::future::OptionFuture;
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 
 use self::connection::{Connection, ConnectionEvent};
 use self::detours::Detours;
@@ -36,20 +39,26 @@ use crate::core::Millis;
 use crate::core::id::{Address, Scope};
 use crate::core::redis::home::{Homes, TICK_MS};
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::relay::RelayFrame;
+use crate::core::wire::relay::{RelayFrame, Takeovers};
+use crate::disk::Disk;
 use crate::messages::causality::{AwaitWrites, ReadHealth};
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::RelayOpened;
 use crate::messages::relay_channel::RelayChannel;
 use crate::messages::shared_value::SharedValue;
-use crate::messages::site::{BeginServing, LeaveSite, Promote, SitePort, SiteView, TakeOver};
+use crate::messages::site::{
+    BeginServing, LeaveSite, Promote, Resume, SitePort, SiteView, TakeOver,
+};
 use crate::metrics::Metrics;
 use crate::time::LeaseClock;
 
 type Ctx = Context<Site>;
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
+
+/// A take-over is confirmed after this time even if the disk hangs.
+const STORING_TIME: Duration = Duration::from_secs(3);
 
 /// The parts from which a [`Site`] is built.
 #[derive(Debug, Clone)]
@@ -64,6 +73,10 @@ pub struct SiteParts {
     pub await_writes: Edge<AwaitWrites>,
     /// The channel on which the actor sends events to the Redis port.
     pub port: SitePort,
+    /// Stores the take-overs; `None` if the node keeps no data on disk.
+    pub disk: Option<Rc<dyn Disk>>,
+    /// The take-overs that the disk has had at the node's start.
+    pub takeovers: Takeovers,
     /// The monotonic clock. Threads that read `view` must use the same clock.
     pub clock: LeaseClock,
     /// The seed of the random delays in elections.
@@ -82,6 +95,8 @@ pub struct Site {
     /// The present connection to each peer.
     channels: BTreeMap<Address, Arc<RelayChannel>>,
     terms: Terms,
+    /// The take-overs that were last given to the disk.
+    stored: Takeovers,
     random: ChaCha8Rng,
     detours: Detours,
     gauges: HomeGauges,
@@ -93,8 +108,11 @@ pub struct Site {
 impl Site {
     /// Creates the actor. The node's links announce their new connections on `connections`.
     pub fn new(parts: SiteParts, connections: mpsc::UnboundedReceiver<RelayOpened>) -> Self {
+        let mut homes = parts.view.get().homes.clone();
+        homes.report.queues.takeovers.clone_from(&parts.takeovers);
         Self {
-            homes: parts.view.get().homes.clone(),
+            homes,
+            stored: parts.takeovers.clone(),
             channels: BTreeMap::new(),
             terms: Terms::default(),
             random: ChaCha8Rng::seed_from_u64(parts.seed),
@@ -117,14 +135,20 @@ impl Site {
 
     fn end_step(&mut self, ctx: &mut Ctx, now: Millis) {
         self.detours.review(&mut self.homes.peers, now);
-        self.homes.hand_over_if_due(self.terms.issued == 0, now);
+        self.homes
+            .hand_over_if_due(self.terms.issued.is_empty(), now);
         let messages = self.homes.end_step(now);
         // The term comes first, because a home must have given up its lease before it invites.
         (self.terms).follow(&mut self.homes, &self.channels, &self.parts, now);
-        if let Some(returned) = self.terms.issue_permit(&self.homes) {
-            ctx.spawn(returned.into_actor(self).map(|_, site, ctx| {
-                site.step(ctx, |site, _| site.terms.issued -= 1);
+        if let Some((number, returned)) = self.terms.issue_permit(&self.homes) {
+            ctx.spawn(returned.into_actor(self).map(move |_, site, ctx| {
+                site.step(ctx, |site, _| site.take_back_permit(number));
             }));
+        }
+        let queues = &mut self.homes.report.queues;
+        queues.standing_in = self.terms.issued.values().flatten().cloned().collect();
+        if self.stored != queues.takeovers {
+            drop(self.store_takeovers());
         }
         for (site, (receiver, message)) in messages {
             let frame = RelayFrame::Election(site, self.homes.own().run, message.into());
@@ -140,6 +164,19 @@ impl Site {
             term: self.terms.current.clone(),
             permit: self.terms.permit.clone(),
         });
+    }
+
+    /// The report that ends a stand-in must also name that stand-in's last writes.
+    fn take_back_permit(&mut self, number: u64) {
+        self.terms.issued.remove(&number);
+        (self.homes.report.stand_ins).merge(&self.parts.port.stand_ins.get());
+    }
+
+    /// Gives the take-overs to the disk. The result resolves once the disk has stored them.
+    fn store_takeovers(&mut self) -> impl Future + use<> {
+        self.stored.clone_from(&self.homes.report.queues.takeovers);
+        let disk = self.parts.disk.as_ref();
+        OptionFuture::from(disk.map(|it| it.store_takeovers(self.stored.clone())))
     }
 
     fn tick(&mut self, ctx: &mut Ctx) {
@@ -280,7 +317,25 @@ impl Handler<Mail<TakeOver>> for Site {
 
     fn handle(&mut self, mail: Mail<TakeOver>, ctx: &mut Ctx) {
         let TakeOver { site: lost, reply } = mail.open();
-        let _ = reply.send(self.step(ctx, |site, _| site.homes.take_over(&lost)));
+        let (result, stored) = self.step(ctx, |site, _| {
+            let result = site.homes.take_over(&lost);
+            let stored = result.is_ok().then(|| site.store_takeovers());
+            (result, OptionFuture::from(stored))
+        });
+        let answer = async move {
+            let _ = timeout(STORING_TIME, stored).await;
+            let _ = reply.send(result);
+        };
+        ctx.spawn(answer.into_actor(self));
+    }
+}
+
+impl Handler<Mail<Resume>> for Site {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<Resume>, ctx: &mut Ctx) {
+        let result = self.step(ctx, |site, _| site.homes.resume());
+        let _ = mail.open().reply.send(result);
     }
 }
 

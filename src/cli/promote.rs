@@ -1,13 +1,7 @@
 //! `causet promote`: makes a node the Redis home of a site (region) that cannot elect one.
 
-use std::io::{self, IsTerminal};
-use std::process::ExitCode;
-
-use super::node_args::NodeArgs;
-use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
-use crate::terminal::{confirm, eprint_line};
-use crate::tools::admin::{PromotionOutcome, with_hint};
+use super::order::{Order, OrderArgs};
+use crate::tools::admin::{AdminClient, AdminError, Endpoint, OrderOutcome, Promoted};
 
 /// Make a node the Redis home of a site that cannot elect one.
 ///
@@ -19,10 +13,7 @@ use crate::tools::admin::{PromotionOutcome, with_hint};
 #[command(after_long_help = AFTER_HELP)]
 pub(super) struct PromoteArgs {
     #[command(flatten)]
-    node: NodeArgs,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
+    pub(super) order: OrderArgs,
 }
 
 const AFTER_HELP: &str = "\
@@ -35,30 +26,30 @@ A token needs the grant admin.
 Exit codes: 0 the node is the home, 1 failure or refusal, 2 bad arguments, or no terminal and no \
 --yes.";
 
-pub(super) fn run(args: &PromoteArgs, variables: &Variables) -> ExitCode {
-    if !args.yes && !io::stdin().is_terminal() {
-        return fail(USAGE_ERROR, &confirm::NO_TERMINAL);
+impl Order for PromoteArgs {
+    type Done = Promoted;
+
+    fn warning(&self, node: &Endpoint) -> String {
+        format!(
+            "{node} will run the Redis commands of its site. Acknowledged writes may be missing \
+             until the site's other nodes return. If those are only cut off, the site has two \
+             homes, and a lock can have two holders."
+        )
     }
-    let target = match block_on(args.node.choose(variables)) {
-        Ok(target) => target,
-        Err(reason) => return fail(USAGE_ERROR, &reason),
-    };
-    let node = &target.node;
-    eprint_line(&format!(
-        "{node} will run the Redis commands of its site. Acknowledged writes may be missing until \
-         the site's other nodes return. If those are only cut off, the site has two homes, and a \
-         lock can have two holders."
-    ));
-    if !args.yes && !confirm::ask(&format!("Promote {node}?")) {
-        return fail(FAILED, &"nothing was done");
+
+    fn question(&self, node: &Endpoint) -> String {
+        format!("Promote {node}?")
     }
-    match block_on(async { target.client().promote(node).await }) {
-        Ok(PromotionOutcome::Done { site, home }) => {
-            succeed(&format!("{home} is the home of {site}\n"))
-        }
-        Ok(PromotionOutcome::Refused { detail }) => {
-            fail(FAILED, &format!("{node} has refused: {detail}"))
-        }
-        Err(error) => fail(FAILED, &with_hint(&error)),
+
+    async fn send(
+        &self,
+        client: &AdminClient,
+        node: &Endpoint,
+    ) -> Result<OrderOutcome<Promoted>, AdminError> {
+        client.promote(node).await
+    }
+
+    fn describe(&self, Promoted { site, home }: Promoted) -> String {
+        format!("{home} is the home of {site}")
     }
 }

@@ -1,33 +1,24 @@
-//! `causet take-over`: lets a surviving site (region) hand out the jobs in a lost site's Redis
-//! queues.
+//! `causet take-over`: lets a surviving site (region) hand out a lost site's Redis jobs and global
+//! locks.
 
-use std::io::{self, IsTerminal};
-use std::process::ExitCode;
-
-use super::node_args::NodeArgs;
-use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
+use super::order::{Order, OrderArgs};
 use crate::core::id::Zone;
-use crate::terminal::{confirm, eprint_line};
-use crate::tools::admin::{TakeoverOutcome, with_hint};
+use crate::tools::admin::{AdminClient, AdminError, Endpoint, OrderOutcome, TakenOver};
 
-/// Let a surviving site hand out the jobs of a lost site's queues.
+/// Let a surviving site hand out the jobs and global locks of a lost site.
 ///
-/// While the site of a database with the role queue:SITE is out of reach, the other sites only read
-/// it and add to it. After this command, the site of the selected node serves all its commands. The
-/// take-over lasts until the lost site is within reach again, or until all nodes of the surviving
-/// site are down at once.
+/// While the site of a queue or of the global keys is out of reach, the other sites only read those
+/// keys and add to them. After this command, the site of the selected node serves all their
+/// commands. The take-over outlasts restarts. It ends when the lost site is back, or when the
+/// settings give that site no key any more.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
 pub(super) struct TakeOverArgs {
-    /// The lost site, as --redis-db names it
+    /// The lost site
     #[arg(value_name = "SITE")]
     site: Zone,
     #[command(flatten)]
-    node: NodeArgs,
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
+    pub(super) order: OrderArgs,
 }
 
 const AFTER_HELP: &str = "\
@@ -40,30 +31,32 @@ A token needs the grant admin.
 Exit codes: 0 the site is taken over, 1 failure or refusal, 2 bad arguments, or no terminal and \
 no --yes.";
 
-pub(super) fn run(args: &TakeOverArgs, variables: &Variables) -> ExitCode {
-    if !args.yes && !io::stdin().is_terminal() {
-        return fail(USAGE_ERROR, &confirm::NO_TERMINAL);
+impl Order for TakeOverArgs {
+    type Done = TakenOver;
+
+    fn warning(&self, node: &Endpoint) -> String {
+        let lost = &self.site;
+        format!(
+            "The site of {node} will hand out the jobs and global locks of {lost}. If {lost} is \
+             only cut off, and its workers still run, each waiting job runs twice, and a lock can \
+             have two holders."
+        )
     }
-    let target = match block_on(args.node.choose(variables)) {
-        Ok(target) => target,
-        Err(reason) => return fail(USAGE_ERROR, &reason),
-    };
-    let lost = &args.site;
-    let node = &target.node;
-    eprint_line(&format!(
-        "The site of {node} will hand out the jobs of {lost}. If {lost} is only cut off, and its \
-         workers still run, each waiting job runs twice."
-    ));
-    if !args.yes && !confirm::ask(&format!("Take over {lost}?")) {
-        return fail(FAILED, &"nothing was done");
+
+    fn question(&self, _: &Endpoint) -> String {
+        format!("Take over {}?", self.site)
     }
-    match block_on(async { target.client().take_over(node, lost).await }) {
-        Ok(TakeoverOutcome::Done { by }) => succeed(&format!(
-            "{by} serves the queues of {lost} until {lost} is back\n"
-        )),
-        Ok(TakeoverOutcome::Refused { detail }) => {
-            fail(FAILED, &format!("{node} has refused: {detail}"))
-        }
-        Err(error) => fail(FAILED, &with_hint(&error)),
+
+    async fn send(
+        &self,
+        client: &AdminClient,
+        node: &Endpoint,
+    ) -> Result<OrderOutcome<TakenOver>, AdminError> {
+        client.take_over(node, &self.site).await
+    }
+
+    fn describe(&self, TakenOver { by }: TakenOver) -> String {
+        let lost = &self.site;
+        format!("{by} serves the queues of {lost} until {lost} is back")
     }
 }

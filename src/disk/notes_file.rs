@@ -1,40 +1,63 @@
-//! The `members` file, which holds a node's [`MemberNotes`]: the XXH3-64 hash of the rest of the
-//! file (little-endian), and then the notes in postcard format. Release 0.7.0 ignores the file.
+//! The small files beside the log: `members` and `take-overs`. Each has the XXH3-64 hash of the rest
+//! of the file (little-endian), and then one value in postcard format. Release 0.7.0 ignores them.
 
+use std::marker::PhantomData;
 use std::path::Path;
 use std::{fs, io};
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::files;
 use crate::core::membership::view::MemberNotes;
+use crate::core::wire::relay::Takeovers;
 
-const FILE_NAME: &str = "members";
+pub(super) const MEMBERS: NotesFile<MemberNotes> = NotesFile {
+    name: "members",
+    loss: "the members' regions are unknown until they report them",
+    contents: PhantomData,
+};
 
-/// Reads the notes. A missing or damaged file counts as empty, because the members report again.
-pub(super) fn read(directory: &Path) -> MemberNotes {
-    let path = directory.join(FILE_NAME);
-    let notes = match fs::read(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return MemberNotes::default(),
-        contents => contents.ok().and_then(|it| decode(&it)),
-    };
-    notes.unwrap_or_else(|| {
-        let path = path.display();
-        log::warn!("cannot read {path}; the members' regions are unknown until they report them");
-        MemberNotes::default()
-    })
+pub(super) const TAKEOVERS: NotesFile<Takeovers> = NotesFile {
+    name: "take-overs",
+    loss: "unless another node of this region knows of a take-over, repeat `causet take-over`",
+    contents: PhantomData,
+};
+
+/// A file that holds one value of the type `T`, which the node's peers know too.
+pub(super) struct NotesFile<T> {
+    name: &'static str,
+    /// Tells the operator what a damaged file means.
+    loss: &'static str,
+    contents: PhantomData<T>,
 }
 
-fn decode(contents: &[u8]) -> Option<MemberNotes> {
+impl<T: Default + Serialize + DeserializeOwned> NotesFile<T> {
+    /// Reads the value. A missing or damaged file counts as empty.
+    pub(super) fn read(&self, directory: &Path) -> T {
+        let path = directory.join(self.name);
+        let notes = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return T::default(),
+            contents => contents.ok().and_then(|it| decode(&it)),
+        };
+        notes.unwrap_or_else(|| {
+            log::warn!("cannot read {}; {}", path.display(), self.loss);
+            T::default()
+        })
+    }
+
+    /// Replaces the file atomically and syncs it.
+    pub(super) fn write(&self, directory: &Path, notes: &T) -> io::Result<()> {
+        let fields = postcard::to_vec(notes).expect("notes are always serializable");
+        let contents = [&xxh3_64(&fields).to_le_bytes()[..], &fields].concat();
+        files::replace(directory, self.name, &contents)
+    }
+}
+
+fn decode<T: DeserializeOwned>(contents: &[u8]) -> Option<T> {
     let (hash, fields) = contents.split_first_chunk()?;
     (u64::from_le_bytes(*hash) == xxh3_64(fields)).then(|| postcard::from_bytes(fields).ok())?
-}
-
-/// Replaces the file atomically and syncs it.
-pub(super) fn write(directory: &Path, notes: &MemberNotes) -> io::Result<()> {
-    let fields = postcard::to_vec(notes).expect("notes are always serializable");
-    let contents = [&xxh3_64(&fields).to_le_bytes()[..], &fields].concat();
-    files::replace(directory, FILE_NAME, &contents)
 }
 
 #[cfg(test)]
@@ -43,6 +66,17 @@ mod tests {
 
     use super::*;
     use crate::core::testing::{member, writer};
+
+    #[test]
+    fn a_stored_take_over_is_read() {
+        let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/take-overs-1");
+        let takeovers = TAKEOVERS.read(Path::new(fixture));
+        let states: Vec<_> = takeovers
+            .iter()
+            .map(|(site, it)| (site.to_string(), it.has_ended))
+            .collect();
+        assert_eq!(states, [("east".to_owned(), false)]);
+    }
 
     #[test]
     fn the_notes_are_read_back_unless_the_file_is_damaged() {
@@ -54,13 +88,13 @@ mod tests {
             old: [two].into(),
             is_upgraded: false,
         };
-        write(directory.path(), &notes).unwrap();
-        assert_eq!(read(directory.path()), notes);
+        MEMBERS.write(directory.path(), &notes).unwrap();
+        assert_eq!(MEMBERS.read(directory.path()), notes);
 
-        let path = directory.path().join(FILE_NAME);
+        let path = directory.path().join(MEMBERS.name);
         let mut contents = fs::read(&path).unwrap();
         *contents.last_mut().unwrap() ^= 1;
         fs::write(&path, contents).unwrap();
-        assert_eq!(read(directory.path()), MemberNotes::default());
+        assert_eq!(MEMBERS.read(directory.path()), MemberNotes::default());
     }
 }

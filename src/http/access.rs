@@ -80,6 +80,7 @@ fn rule(route: Route) -> Rule {
         | Route::DismissLosses
         | Route::TakeOver
         | Route::Promote
+        | Route::Resume
         | Route::Reshard
         | Route::AddMember
         | Route::Export

@@ -74,6 +74,8 @@ pub enum Route {
     TakeOver,
     /// Makes this node the Redis home of a site that cannot elect one.
     Promote,
+    /// Ends the wait of this node's site for the sites that it has not heard since it was down.
+    Resume,
     /// Returns the console's page, if the request accepts HTML.
     Console,
     /// Returns a file of the console.
@@ -85,7 +87,7 @@ pub enum Route {
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come
     /// first.
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 41] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::PatchKey,
@@ -123,6 +125,7 @@ impl Route {
         Self::Redis,
         Self::TakeOver,
         Self::Promote,
+        Self::Resume,
         Self::Console,
         Self::ConsoleFile,
         Self::OpenApi,
@@ -158,6 +161,7 @@ impl Route {
             Self::Redis => "/redis",
             Self::TakeOver => "/redis/take-over",
             Self::Promote => "/redis/promote",
+            Self::Resume => "/redis/resume",
             Self::Console => "/",
             Self::ConsoleFile => "/console/{file}",
             Self::OpenApi => "/openapi.json",
@@ -173,9 +177,12 @@ impl Route {
             Self::PatchKey => const { &[Method::PATCH] },
             Self::Watch => const { &[Method::GET] },
             Self::Peer(_) | Self::BatchGet | Self::BatchWrite => const { &[Method::POST] },
-            Self::AddToView | Self::Reshard | Self::AddMember | Self::TakeOver | Self::Promote => {
-                const { &[Method::PUT] }
-            }
+            Self::AddToView
+            | Self::Reshard
+            | Self::AddMember
+            | Self::TakeOver
+            | Self::Promote
+            | Self::Resume => const { &[Method::PUT] },
             Self::RemoveFromView | Self::DismissLosses => const { &[Method::DELETE] },
             Self::ReadKey
             | Self::ListKeys

@@ -40,6 +40,7 @@ pub(super) const RESPONSES: &[(&str, &str, &str)] = &[
     ("/redis", "GET", "200 401 403 503"),
     ("/redis/take-over", "PUT", "200 400 401 403 409 503"),
     ("/redis/promote", "PUT", "200 401 403 409 503"),
+    ("/redis/resume", "PUT", "200 401 403 409 503"),
     ("/", "GET", "200 403"),
     ("/console", "GET", "200 403 404"),
     ("/openapi.json", "GET", "200 403"),

@@ -1,7 +1,7 @@
 //! The messages of the `Site` actor, its events for the Redis port, and the snapshot of its state
 //! that it publishes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use crate::core::Millis;
 use crate::core::clock::Clock;
 use crate::core::id::{Address, Zone};
 use crate::core::metadata::waiver::WriterCaps;
-use crate::core::redis::home::{Homes, PromotionRefusal, TakeoverRefusal};
+use crate::core::redis::home::{Homes, PromotionRefusal, ResumptionRefusal, TakeoverRefusal};
 use crate::core::redis::serving::ServingOwners;
 use crate::core::wire::election::Term;
 use crate::core::wire::relay::{MessageKind, RelayId, WaiterMessage};
@@ -42,14 +42,22 @@ pub struct Promote {
 #[derive(Debug)]
 pub struct LeaveSite;
 
-/// Service → `Site`: lets this node's site take over the Redis job queues of another site, which is
-/// unreachable.
+/// Service → `Site`: lets this node's site take over the Redis job queues and global keys of
+/// another site, which is unreachable.
 #[derive(Debug)]
 pub struct TakeOver {
     /// The unreachable site.
     pub site: Zone,
-    /// Receives the result, once the published `SiteView` includes the change.
+    /// Receives the result, once the published `SiteView` and the disk have the change.
     pub reply: Reply<Result<(), TakeoverRefusal>>,
+}
+
+/// Service → `Site`: lets this node's site serve its job queues and global keys, although it has
+/// not heard all other sites since it was down.
+#[derive(Debug)]
+pub struct Resume {
+    /// Receives the sites that were unheard. The published `SiteView` shows when the wait has ended.
+    pub reply: Reply<Result<BTreeSet<Zone>, ResumptionRefusal>>,
 }
 
 /// A snapshot of the `Site` actor's state, published after each event. A reader must not keep the

@@ -9,6 +9,7 @@ use crate::core::membership::view::MemberNotes;
 use crate::core::replica::ReplicaCheckpoint;
 use crate::core::sharding::map::MapOrigin;
 use crate::core::store::Store;
+use crate::core::wire::relay::Takeovers;
 use crate::disk::{Disk, RecoveredState};
 
 /// The state that the actors start with: recovered from a previous run, or empty.
@@ -21,6 +22,7 @@ pub(super) struct InitialState {
     pub(super) previous_identity: Option<(Member, Generation)>,
     pub(super) checkpoint: Option<ReplicaCheckpoint>,
     pub(super) notes: MemberNotes,
+    pub(super) takeovers: Takeovers,
     pub(super) versions: Store,
     pub(super) disk: Option<Rc<dyn Disk>>,
     /// The ID of the data directory. `None` if the node keeps no data on disk.
@@ -63,6 +65,7 @@ impl InitialState {
         Self {
             checkpoint: recovered.checkpoint,
             notes: recovered.notes,
+            takeovers: recovered.takeovers,
             versions: recovered.versions,
             disk: Some(recovered.disk),
             directory_id: Some(recovered.directory_id),
@@ -80,6 +83,7 @@ impl InitialState {
             previous_identity: None,
             checkpoint: None,
             notes: MemberNotes::default(),
+            takeovers: Takeovers::new(),
             versions: Store::default(),
             disk: None,
             directory_id: None,

@@ -12,7 +12,7 @@ use crate::actors::site::{Site, SiteParts};
 use crate::config::Settings;
 use crate::core::redis::home::{Homes, Scope};
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::relay::SiteMember;
+use crate::core::wire::relay::{SiteMember, Takeovers};
 use crate::messages::causality::{AwaitWrites, ReadHealth};
 use crate::messages::mailbox::{Edge, MailboxDepth};
 use crate::messages::peers::RelayOpened;
@@ -23,13 +23,14 @@ use crate::service::Router;
 use crate::service::site::SiteHandle;
 use crate::time::LeaseClock;
 
-/// The channels between the other actors and `Site`.
+/// The channels between the other actors and `Site`, and its recovered state.
 #[derive(Debug)]
 pub(super) struct SiteInputs {
     pub(super) connections: mpsc::UnboundedReceiver<RelayOpened>,
     pub(super) topology: SharedValue<Topology>,
     pub(super) read_health: Edge<ReadHealth>,
     pub(super) await_writes: Edge<AwaitWrites>,
+    pub(super) takeovers: Takeovers,
 }
 
 /// A `Site` actor that has an address, and has not started.
@@ -58,6 +59,7 @@ impl PendingSite {
             promote: Edge::new(&context.address(), &depth),
             leave_site: Edge::new(&context.address(), &depth),
             take_over: Edge::new(&context.address(), &depth),
+            resume: Edge::new(&context.address(), &depth),
         };
         Some(Self {
             context,
@@ -88,6 +90,8 @@ impl PendingSite {
             read_health: inputs.read_health,
             await_writes: inputs.await_writes,
             port: port.join_site(router),
+            disk: node.disk.clone(),
+            takeovers: inputs.takeovers,
             clock: self.handle.clock,
             seed: node.seed,
             scopes: self.scopes,

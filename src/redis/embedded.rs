@@ -126,13 +126,22 @@ impl EmbeddedPort {
         self.port.state.shutdown.is_finishing_groups()
     }
 
-    /// Makes this node's site serve the job queues of the site `lost`, as `causet take-over` does.
+    /// Makes this node's site serve the keys of the site `lost`, as `causet take-over` does.
     ///
     /// # Errors
     ///
     /// Fails if the node refuses the takeover.
     pub async fn take_over(&self, lost: &Zone) -> Result<(), ServiceError> {
         site::take_over(Some(self.site()), lost).await.map(drop)
+    }
+
+    /// Ends the wait of this node's site for the other sites, as `causet resume` does.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node has no home.
+    pub async fn resume(&self) -> Result<(), ServiceError> {
+        site::resume(Some(self.site())).await.map(drop)
     }
 
     /// Makes this node its site's home, as `causet promote` does.

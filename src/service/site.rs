@@ -1,5 +1,6 @@
 //! Lets any thread read the state that the `Site` actor publishes, and send messages to that actor.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,13 +11,13 @@ use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::Millis;
 use crate::core::id::{Address, Zone};
-use crate::core::redis::home::{PromotionRefusal, TakeoverRefusal};
+use crate::core::redis::home::{PromotionRefusal, ResumptionRefusal, TakeoverRefusal};
 use crate::core::wire::election::Term;
 use crate::core::wire::relay::Condition;
 use crate::messages::mailbox::Edge;
 pub(crate) use crate::messages::relay_channel::{CallbackRequest, RelayChannel, RelayFailure};
 use crate::messages::shared_value::SharedValue;
-use crate::messages::site::{BeginServing, LeaveSite, Promote, TakeOver};
+use crate::messages::site::{BeginServing, LeaveSite, Promote, Resume, TakeOver};
 pub(crate) use crate::messages::site::{
     MessageLimits, RelayedCommands, SiteEvent, SitePort, SiteView,
 };
@@ -26,8 +27,7 @@ use crate::time::LeaseClock;
 /// The longest wait for a promoted node to take commands. It may first catch up with other sites.
 const PROMOTION_TIME: Duration = Duration::from_secs(15);
 
-/// After taking over another site's job queues, a node waits this long for the other nodes of its
-/// own site to confirm the take-over.
+/// A node waits this long for the other nodes of its site to confirm an operator's order.
 const SHARING_TIME: Duration = Duration::from_secs(3);
 
 /// A handle that reads the `Site` actor's published state and sends messages to the actor. Each
@@ -41,6 +41,7 @@ pub struct SiteHandle {
     pub(crate) promote: Edge<Promote>,
     pub(crate) leave_site: Edge<LeaveSite>,
     pub(crate) take_over: Edge<TakeOver>,
+    pub(crate) resume: Edge<Resume>,
 }
 
 impl SiteHandle {
@@ -78,9 +79,8 @@ impl SiteHandle {
     }
 }
 
-/// Lets this node's site take over the queues of the site `lost`, and returns the name of this
+/// Lets this node's site take over the keys of the site `lost`, and returns the name of this
 /// node's site. Waits up to `SHARING_TIME` for the site's other nodes to learn of the take-over.
-/// Once they know of it, the take-over survives a restart of this node.
 pub(crate) async fn take_over(
     site: Option<&SiteHandle>,
     lost: &Zone,
@@ -100,6 +100,21 @@ pub(crate) async fn take_over(
         }
         Ok(view.homes.site().clone())
     })
+}
+
+/// Ends the wait of this node's site for the sites that it has not heard since it was down. Returns
+/// the name of this node's site, and the names of those sites.
+pub(crate) async fn resume(
+    site: Option<&SiteHandle>,
+) -> Result<(Zone, BTreeSet<Zone>), ServiceError> {
+    let handle = site.ok_or(ResumptionRefusal::NoPort)?;
+    let (reply, result) = oneshot::channel();
+    handle.resume.offer(Resume { reply })?;
+    let unheard = result.await.or(Err(ServiceError::ActorStopped))??;
+    let has_ended = handle.until(|view, _| view.homes.report.queues.unheard.is_empty());
+    let has_ended = timeout(SHARING_TIME, has_ended).await;
+    has_ended.or(Err(ResumptionRefusal::NoHome))?;
+    Ok((handle.read(|view, _| view.homes.site().clone()), unheard))
 }
 
 /// Makes this node the home of its site without an election, and returns the site's name.

@@ -57,8 +57,8 @@ pub(super) fn differing_assignments(cluster: &ClusterSnapshot) -> Option<Finding
     let settings = differences(ports, |it| &it.redis_assignments)?;
     Some(Finding::new(
         format!("the nodes assign different prefixes to sites ({settings})"),
-        "give all nodes with a Redis port the same --redis-home; until then, pops can be refused, \
-         and jobs can run twice",
+        "give all nodes with a Redis port the same --redis-home and --redis-db; until then, pops \
+         can be refused, and jobs can run twice",
     ))
 }
 
@@ -68,8 +68,8 @@ pub(super) fn differing_queues(cluster: &ClusterSnapshot) -> Option<Finding> {
     let settings = differences(ports, |it| &it.redis_queues)?;
     Some(Finding::new(
         format!("the nodes give the role queue to different databases ({settings})"),
-        "give all nodes with a Redis port the same --redis-db; until then, a cut can double jobs, \
-         and causet take-over is refused",
+        "give all nodes with a Redis port the same --redis-db; until then, workers can get errors \
+         in a failure",
     ))
 }
 
@@ -80,20 +80,24 @@ pub(super) fn is_unknown_site(cluster: &ClusterSnapshot, site: &str) -> bool {
     nodes.all(|it| !it.is_empty() && it.redis_site.as_deref() != Some(site))
 }
 
-/// Warns if key prefixes are assigned to a site to which no node belongs.
+/// Warns if key prefixes are assigned to a site to which no node belongs, unless another site has
+/// taken it over.
 pub(super) fn unknown_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
     let nodes = || cluster.replicas.iter().map(|it| &it.gauges);
     let assignments = nodes().flat_map(|it| &it.redis_assignments);
     let mut unknown: BTreeSet<&str> = assignments
         .filter_map(|it| Some(it.split_once('=')?.0))
         .collect();
-    unknown.retain(|site| is_unknown_site(cluster, site));
+    let states = || nodes().flat_map(|it| &it.redis_lost_queues);
+    let is_taken_over = |site| states().any(|it| it.0 == site && it.1 == "taken over");
+    unknown.retain(|site| is_unknown_site(cluster, site) && !is_taken_over(*site));
     let sites: Vec<String> = unknown.into_iter().map(String::from).collect();
     let mut queues = nodes().flat_map(|it| &it.redis_queues);
-    let (flag, consequence) = if queues.any(|it| sites.iter().any(|site| is_of(it, site))) {
-        ("--redis-db", "no site hands out")
+    let is_queue = queues.any(|it| sites.iter().any(|site| is_of(it, site)));
+    let flag = if is_queue {
+        "--redis-db"
     } else {
-        ("--redis-home", "each site runs")
+        "--redis-home"
     };
     (!sites.is_empty()).then(|| {
         Finding::new(
@@ -101,15 +105,13 @@ pub(super) fn unknown_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
                 "{flag} names a site that no node has ({})",
                 and_list(&sites)
             ),
-            format!(
-                "correct the name, or assign those prefixes to another site; until then, \
-                 {consequence} their jobs"
-            ),
+            "correct the name, or assign those prefixes to another site; until then, no site \
+             hands out their jobs",
         )
     })
 }
 
-fn is_of(assignment: &str, site: &str) -> bool {
+pub(super) fn is_of(assignment: &str, site: &str) -> bool {
     assignment.split_once('=').is_some_and(|it| it.0 == site)
 }
 

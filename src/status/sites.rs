@@ -12,7 +12,7 @@ use super::finding::Finding;
 use super::home_groups::groups_of;
 pub(crate) use super::home_groups::{HomeGroup, HomeScope};
 use super::links::LinkState;
-use super::prefixes::is_unknown_site;
+use super::prefixes::{is_of, is_unknown_site};
 use super::protection::{Remedy, RosterStatus};
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, shards};
 use crate::core::id::{Address, Zone};
@@ -200,8 +200,8 @@ fn lacked_shards(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Op
     })
 }
 
-/// Reports each other site whose Redis job queues `site` cannot reach, or has taken over by
-/// `causet take-over`.
+/// Reports each other site whose Redis job queues or global keys `site` cannot reach, or has taken
+/// over by `causet take-over`. Also reports that `site` waits for other sites after an outage.
 fn lost_queues(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Vec<Finding> {
     let replicas = cluster.replicas.iter();
     let states: BTreeSet<_> = replicas
@@ -209,19 +209,46 @@ fn lost_queues(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Vec<
         .flat_map(|it| &it.gauges.redis_lost_queues)
         .filter(|(lost, state)| *state == "taken over" || !is_unknown_site(cluster, lost))
         .collect();
-    let finding = |(lost, state): (&String, &String)| match state.as_str() {
-        "taken over" => Finding::new(
-            format!("site {site} has taken over the queues of {lost}"),
-            format!("start no worker in {lost} before its nodes have their links again"),
-        ),
-        _ => Finding::new(
-            format!(
-                "site {site} cannot reach the queues of {lost}, and hands out none of their jobs"
+    let finding = |(lost, state): (&String, &String)| {
+        let (keys, items) = keys_of(cluster, lost);
+        match state.as_str() {
+            "taken over" => Finding::new(
+                format!("site {site} has taken over {keys}"),
+                format!("this ends once {lost} is back, or the settings give it no keys"),
             ),
-            format!("if {lost} is lost, run causet take-over {lost} at a node of {site}"),
-        ),
+            "waiting" => Finding::new(
+                format!(
+                    "site {site} has been down, and hands out no job and no global lock until it \
+                     has heard each other site"
+                ),
+                format!(
+                    "restore the other sites and their links; if they are lost, and had not taken \
+                     {site} over, run causet resume at a node of {site}"
+                ),
+            ),
+            _ => Finding::new(
+                format!("site {site} cannot reach {keys}, and hands out none of their {items}"),
+                format!("if {lost} is lost, run causet take-over {lost} at a node of {site}"),
+            ),
+        }
     };
     states.into_iter().map(finding).collect()
+}
+
+/// Names the keys that `site` serves for all sites, and what it hands out from them.
+fn keys_of(cluster: &ClusterSnapshot, site: &str) -> (String, &'static str) {
+    let nodes = || cluster.replicas.iter().map(|it| &it.gauges);
+    let has_queues = nodes().any(|it| it.redis_assignments.iter().any(|it| is_of(it, site)));
+    let has_global_keys =
+        nodes().any(|it| it.has_global_keys() && it.redis_global_site.as_deref() == Some(site));
+    match (has_queues, has_global_keys) {
+        (true, true) => (
+            format!("the queues of {site} and the global keys"),
+            "jobs and locks",
+        ),
+        (false, true) => (format!("the global keys of {site}"), "locks"),
+        (_, false) => (format!("the queues of {site}"), "jobs"),
+    }
 }
 
 /// Reports two nodes of a site that reach each other only through a third node.

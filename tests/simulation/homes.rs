@@ -13,6 +13,7 @@ mod relays;
 mod returns;
 mod seeds;
 mod serving_owners;
+mod takeovers;
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -194,11 +195,12 @@ impl Sites {
         keys
     }
 
-    /// Lets the west of 2 + 2 nodes take global locks as the stand-in during a cut, and returns
+    /// Lets the west of 2 + 2 nodes take global locks under a take-over during a cut, and returns
     /// their keys as soon as all nodes know the home of the east again.
     async fn heal_with_missing_locks(&self) -> Vec<String> {
         self.separate(&[0, 1], &[2, 3]);
         sleep_ms(5_000).await;
+        self.take_over(3, 0).await.unwrap();
         let keys = self.take_many_locks(3, "global:").await;
         self.network.heal();
         until(10_000, "the return of the east", async || {

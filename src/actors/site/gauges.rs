@@ -109,16 +109,18 @@ impl HomeGauges {
     }
 
     fn show_lost_queues(&mut self, metrics: &Metrics, homes: &Homes, now: Millis) {
-        let unreachable = (homes.queues_out_of_reach(now)).map(|it| (it, "out of reach"));
-        let lost = unreachable.chain(homes.taken_over().map(|it| (it, "taken over")));
+        let unreachable = homes.sites_out_of_reach(now).map(|it| (it, "out of reach"));
+        let taken = homes.taken_over().map(|it| (it, "taken over"));
+        let waiting = homes.is_waiting().then(|| (homes.site(), "waiting"));
+        let lost = unreachable.chain(taken).chain(waiting);
         let rows = lost.map(|(site, state)| [site.to_string(), state.to_owned()]);
         let former = self.lost_queues.0.clone();
         for [site, state] in self.lost_queues.set(&metrics.redis_lost_queues, rows).0 {
-            log::warn!("the queues of {site} are {state}");
+            log::warn!("the jobs and locks of {site} are {state}; see `causet status`");
         }
         for [site, _] in former {
             if self.lost_queues.0.iter().all(|it| it[0] != site) {
-                log::info!("the queues of {site} are within reach again");
+                log::info!("the jobs and locks of {site} are served as usual again");
             }
         }
     }

@@ -1,14 +1,14 @@
 //! Keeps the state that commands share in step with the election: this node's term as the home, its
 //! lease, and the permit to run commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
 use super::SiteParts;
 use crate::core::Millis;
-use crate::core::id::Address;
+use crate::core::id::{Address, Zone};
 use crate::core::redis::confirmations::Confirmations;
 use crate::core::redis::home::Homes;
 use crate::messages::relay_channel::RelayChannel;
@@ -21,8 +21,9 @@ pub(super) struct Terms {
     pub(super) current: Option<Arc<HomeTerm>>,
     /// `None` while the node takes no new commands.
     pub(super) permit: Option<HomePermit>,
-    /// The number of permits that have not been dropped yet, including `permit`.
-    pub(super) issued: usize,
+    /// The permits that have not been dropped yet, by their numbers. Each has the sites that were
+    /// taken over when it was issued. `permit` is the last one.
+    pub(super) issued: BTreeMap<u64, BTreeSet<Zone>>,
 }
 
 impl Terms {
@@ -60,16 +61,23 @@ impl Terms {
         homes.advise(advice);
     }
 
-    /// Issues or withdraws the permit. For a new permit, returns a channel that closes once all its
-    /// clones are dropped. The caller must then decrement `issued`.
-    pub(super) fn issue_permit(&mut self, homes: &Homes) -> Option<oneshot::Receiver<!>> {
+    /// Issues or withdraws the permit. For a new permit, returns its number, and a channel that
+    /// closes once all its clones are dropped. The caller must then remove it from `issued`.
+    ///
+    /// A permit is replaced when a take-over begins or ends. Its return thus shows that no command
+    /// stands in for a site any more.
+    pub(super) fn issue_permit(&mut self, homes: &Homes) -> Option<(u64, oneshot::Receiver<!>)> {
         let is_serving = homes.report.home_term.is_some();
-        self.permit.take_if(|_| !is_serving);
+        let latest = self.issued.last_key_value();
+        let is_current = latest.is_some_and(|it| it.1.iter().eq(homes.taken_over()));
+        self.permit.take_if(|_| !is_serving || !is_current);
         let term = (self.current.as_ref()).filter(|_| is_serving && self.permit.is_none())?;
         let (permit, returned) = HomePermit::new(term.clone());
         self.permit = Some(permit);
-        self.issued += 1;
-        Some(returned)
+        let number = latest.map_or(0, |it| it.0 + 1);
+        self.issued
+            .insert(number, homes.taken_over().cloned().collect());
+        Some((number, returned))
     }
 
     pub(super) fn end(&mut self) {

@@ -114,9 +114,9 @@ fn failures(deployment: &Deployment) -> String {
     if let [(lost, _), (survivor, [node, ..]), ..] = regions[..] {
         text = format!(
             "\
-4. If {lost} is lost for long and its workers have stopped, let {survivor} hand out its jobs. Run a
-   worker there with the URL of {lost}'s jobs until that queue is empty. Restore the network before
-   you start {lost}'s nodes again. The other regions work likewise.
+4. If {lost} is lost for long and its workers have stopped, let {survivor} hand out its jobs and
+   the global locks. Run a worker there with the URL of {lost}'s jobs until that queue is empty. The
+   other regions work likewise.
 
      causet take-over {lost} --credentials {CREDENTIALS_DIRECTORY} --node https://{node}
 "

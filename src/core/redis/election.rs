@@ -66,6 +66,11 @@ impl Timing {
             poll_ms: unit_ms.min(2_000),
         }
     }
+
+    /// Returns the time in which a site replaces a failed home.
+    pub fn failover_ms(self) -> Millis {
+        self.promise_ms + self.resign_ms
+    }
 }
 
 /// The inputs of a site's election: its nodes and their fitness. The default is that of a witness.

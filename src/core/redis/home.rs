@@ -5,17 +5,19 @@
 //! connections through a third node, so a node finds a home whose renewals it does not get.
 //!
 //! A site's home also runs the commands for the keys that are assigned to its site, such as queues
-//! and global keys. It *stands in* for an unreachable site by serving that site's keys too.
+//! and global keys. It *stands in* for an unreachable site by serving reads and additions on that
+//! site's keys, and all other commands only after a take-over.
 //!
 //! Start with [`Homes::place`]. The module `office` has the duties of a home, `peers` keeps the
-//! reports, `pauses` watches the process, `detour_search` opens detours, and `queues` has the rules
-//! for assigned keys.
+//! reports, `pauses` watches the process, `detour_search` opens detours, `queues` has the rules for
+//! assigned keys, and `returns` those for a site that has been away.
 
 mod detour_search;
 mod office;
 mod pauses;
 mod peers;
 mod queues;
+mod returns;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +28,7 @@ pub use self::office::PromotionRefusal;
 pub use self::pauses::Pauses;
 pub use self::peers::SitePeers;
 pub use self::queues::TakeoverRefusal;
+pub use self::returns::ResumptionRefusal;
 use super::election::{Election, Outgoing, Surroundings, Timing};
 use crate::core::Millis;
 use crate::core::accounting::prefixes::KeyPrefixes;
@@ -36,7 +39,7 @@ use crate::core::replica::ReplicaHealth;
 use crate::core::roles::{Assignments, KeyHome};
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::election::{ElectionMessage, RosterRecord, Term, Voter};
-use crate::core::wire::relay::{Condition, SiteMember, SiteReport};
+use crate::core::wire::relay::{Condition, Resumption, SiteMember, SiteReport};
 
 /// The interval of [`Homes::tick`], and so of a home's renewals.
 pub const TICK_MS: Millis = 100;
@@ -60,7 +63,7 @@ pub enum Place {
     OtherSite(Address),
     /// No home is ready. The command waits.
     Wait,
-    /// The command concerns a job queue of an unreachable site, so no node may run it.
+    /// An unreachable site serves the command's keys, or may have taken them over.
     OutOfReach,
     /// The command has a global key, but the settings give such keys to none of the sites.
     NoGlobalSite,
@@ -98,6 +101,8 @@ pub struct Homes {
     home_seen_at: Option<Millis>,
     /// The time of the start or the pause since which this node has not heard the other sites.
     awaits_sites_since: Option<Millis>,
+    /// The latest order to resume that this node has obeyed as the home.
+    resumed_by: Option<Resumption>,
     assignments: Assignments,
     /// The site that the settings name for the global keys.
     global_site: Option<Zone>,
@@ -125,6 +130,7 @@ impl Homes {
             office: None,
             home_seen_at: None,
             awaits_sites_since: None,
+            resumed_by: None,
             assignments: Assignments::default(),
             global_site: None,
             global_names: KeyPrefixes::default(),
@@ -168,7 +174,8 @@ impl Homes {
     /// Updates this node's report after an event, and returns the election messages to send.
     pub fn end_step(&mut self, now: Millis) -> Vec<(Zone, Outgoing)> {
         self.review_office(now);
-        self.review_assigned_keys(now);
+        self.review_takeovers();
+        self.review_return(now);
         if matches!(self.place_in_site(now), Place::Here | Place::Home(_)) {
             self.home_seen_at = Some(now);
         }
@@ -237,22 +244,21 @@ impl Homes {
             KeyHome::Global => self.peers.old_outsider(),
             _ => self.peers.old_node_of(site),
         };
-        let must_wait = is_decision && self.awaits_sites();
         let is_barred = is_decision && self.is_out_of_reach(keys, now);
         match old_peer {
             _ if is_decision && let Some(peer) = self.dissenter(keys, site) => {
                 Place::Disputed(peer)
             }
-            _ if is_barred && must_wait => Place::Wait,
-            _ if is_barred => Place::OutOfReach,
             Some(peer) if is_decision => Place::OldPeer(peer),
+            _ if is_barred && self.awaits_sites() => Place::Wait,
+            _ if is_barred => Place::OutOfReach,
             _ if place != Place::Here => place,
-            _ if site != self.site() && self.peers.reaches(site, now) => {
+            _ if !self.serves(site) && self.peers.reaches(site, now) => {
                 // A site's last node serves until it exits, but too briefly to answer from afar.
                 let home = self.peers.home_of(site).filter(|it| self.peers.stays(*it));
                 home.map_or(Place::Wait, Place::OtherSite)
             }
-            _ if must_wait => Place::Wait,
+            _ if is_decision && self.may_have_rival(site) => Place::Wait,
             _ => Place::Here,
         }
     }
@@ -276,15 +282,13 @@ impl Homes {
         }
     }
 
-    /// Returns the home that serves the keys of `scope`, if this node knows one. This site stands
-    /// in while that of the global keys is out of reach.
+    /// Returns the home that serves the keys of `scope`, if this node knows one.
     pub fn home(&self, scope: Scope) -> Option<Address> {
         let site = match scope {
             Scope::Site => self.site(),
             Scope::Global => self.site_of(KeyHome::Global)?,
         };
-        let linked = Some(site).filter(|it| self.peers.has_link_to(it));
-        self.home_of(linked.unwrap_or(self.site()))
+        self.home_of(if self.serves(site) { self.site() } else { site })
     }
 
     /// Returns for how long this node has been without a home. Before its first home, the time
@@ -297,9 +301,8 @@ impl Homes {
     /// False if a load balancer should avoid this node. The time of one election does not count,
     /// because the balancer would otherwise close all connections at each failover.
     pub fn has_home(&self, now: Millis) -> bool {
-        let election_ms = self.timing.promise_ms + self.timing.resign_ms;
         self.home_seen_at.is_some()
-            && self.homeless_ms(now) < election_ms
+            && self.homeless_ms(now) < self.timing.failover_ms()
             && self.old_peer().is_none()
     }
 
@@ -357,4 +360,5 @@ mod tests {
     mod choice;
     mod node;
     mod places;
+    mod returns;
 }

@@ -22,6 +22,10 @@ pub struct ReplicaHealth {
     pub stable: Timestamp,
     /// True if the node has its data, and serves clients.
     pub is_serving: bool,
+    /// True once the node has fetched the writes that its peers had at its start.
+    pub has_caught_up: bool,
+    /// False until the node has applied any write, in this run or an earlier one.
+    pub has_data: bool,
     /// The members to which the node has a steady link.
     pub steady: BTreeSet<Address>,
     /// The members whose first dial has neither succeeded nor failed.
@@ -53,6 +57,8 @@ impl Default for ReplicaHealth {
             clock_limit: Timestamp::ZERO,
             stable: Timestamp::ZERO,
             is_serving: false,
+            has_caught_up: false,
+            has_data: false,
             steady: BTreeSet::new(),
             dialling: BTreeSet::new(),
             disk_wait_ms: 0,

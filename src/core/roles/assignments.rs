@@ -61,12 +61,9 @@ impl Assignments {
         &self.0[index].prefixes
     }
 
-    /// Returns the site of `keys` if they have the role `queue`.
-    pub fn queue_site(&self, keys: KeyHome) -> Option<&Zone> {
-        match keys {
-            KeyHome::Assigned(index) if self.0[index].is_queue => Some(self.site(index)),
-            _ => None,
-        }
+    /// True if `keys` have the role `queue`.
+    pub fn is_queue(&self, keys: KeyHome) -> bool {
+        matches!(keys, KeyHome::Assigned(index) if self.0[index].is_queue)
     }
 
     /// Returns the prefixes of all sites.

@@ -1,6 +1,5 @@
-//! `/redis`: the activity of this node's Redis port, and the operator's two steps after a loss. One
-//! lets this node's site (its group of nodes, such as a region) take over the queues of a failed
-//! site. The other makes this node the home of its own site.
+//! `/redis`: the activity of this node's Redis port, and the operator's steps after a loss. A *site*
+//! is a group of nodes, such as a region.
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
@@ -24,8 +23,8 @@ pub(in crate::http) async fn activity(request: &Request<'_>) -> Result<HttpRespo
     Ok(response::json(StatusCode::OK, &body))
 }
 
-/// `PUT /redis/take-over`: lets this node's site (its group of nodes, such as a region) take over
-/// the Redis queues of a failed site. The body names the failed site.
+/// `PUT /redis/take-over`: lets this node's site take over the Redis queues and global keys of a
+/// failed site. The body names the failed site.
 pub(in crate::http) async fn take_over(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let lost = parse_site(&request.body).ok_or(ApiError::MalformedSite)?;
     let work = site::take_over(request.shared().site.as_ref(), &lost);
@@ -41,6 +40,16 @@ pub(in crate::http) async fn promote(request: &Request<'_>) -> Result<HttpRespon
     let own = audit::record(request, action, work).await?;
     let node = request.handle().topology().own_address;
     let body = json!({ "result": "promoted", "site": own, "home": node });
+    Ok(response::json(StatusCode::OK, &body))
+}
+
+/// `PUT /redis/resume`: lets this node's site serve its queues and global keys, although it has not
+/// heard all other sites since it was down.
+pub(in crate::http) async fn resume(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let work = site::resume(request.shared().site.as_ref());
+    let action = "stop waiting for the other sites".to_owned();
+    let (own, unheard) = audit::record(request, action, work).await?;
+    let body = json!({ "result": "resumed", "site": own, "without": unheard });
     Ok(response::json(StatusCode::OK, &body))
 }
 

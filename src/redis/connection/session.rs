@@ -384,6 +384,12 @@ impl Session<'_> {
             pops.series().inc();
             return result.map(|it| it.outcome);
         }
+        let is_served = result.is_ok() && !out.since(start).starts_with(b"-");
+        let may_wait = result.as_ref().is_err_and(CommandError::is_transient);
+        if (is_served || may_wait) && command.pops_ordinary_keys(&port.site) {
+            let database = self.context.client.database;
+            port.site.job_databases.add(database, &port.site.handle);
+        }
         match &result {
             Ok(_) if command.goes_on_after(self.context.out.since(start)) => {
                 self.context.out.rewind(start);
@@ -394,10 +400,6 @@ impl Session<'_> {
                 self.queue.advance(1);
             }
             _ => return result.map(|it| it.outcome),
-        }
-        if command.pops_ordinary_keys(&port.site) {
-            let database = self.context.client.database;
-            port.site.job_databases.add(database, &port.site.handle);
         }
         let blocked = match earlier {
             Some(mut blocked) => {

@@ -11,10 +11,13 @@ use super::command::Command;
 use super::{Executor, Within};
 use crate::core::id::Key;
 use crate::core::request::{ClientRefusal, KeyQuery};
+use crate::core::roles::KeyHome;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::ops::answers;
-use crate::redis::commands::spec::Flags;
+use crate::redis::commands::spec::{Flags, Handler};
+use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::state::site::SiteState;
 use crate::service::{ServiceError, StepCause, Trial};
 
 const FULL: CommandError = CommandError::Service(ServiceError::Refused(ClientRefusal::StoreFull));
@@ -49,6 +52,8 @@ pub(super) async fn judge(
             bytes += 2 * Box::pin(stored_bytes(context, command)).await?;
         }
     }
+    let site = &context.port.site;
+    let database = context.client.database;
     let Some(group) = &mut context.caller.group else {
         return Ok(());
     };
@@ -60,11 +65,27 @@ pub(super) async fn judge(
     let doubts_others = matches!(group.plan.steps, Some(StepCause::Shards | StepCause::Owner))
         && (group.room.is_nearly_full || context.store.has_met_full_store());
     group.is_admitted = bytes > 0;
-    if bytes == 0 || (bytes as u64) < group.room.free && !doubts_others {
+    let fits = (bytes as u64) < group.room.free && !doubts_others;
+    let fits_in_reserve = (bytes as u64) < group.room.with_reserve;
+    if bytes == 0
+        || fits
+        || fits_in_reserve && writers().all(|it| is_job_record(site, database, it))
+    {
         return Ok(());
     }
     group.trial = Some(Trial::new(context.port.roles.evictable.clone()));
     Box::pin(try_all(executor, context, writers())).await
+}
+
+/// True if a write may belong to a worker's record of the job that it has just popped. Such a
+/// record may use the store's reserve, because the job would otherwise be in neither place. A push
+/// is no such write, and neither is a change of a TTL in a database that may also hold sessions.
+fn is_job_record(site: &SiteState, database: Database, write: &Command) -> bool {
+    let spec = write.spec();
+    let is_in_queue = site.roles.home_of(&write.keys) != KeyHome::Site;
+    let is_edit = matches!(spec.handler, Handler::Edit(_)) || spec.has(Flags::REMOVES);
+    is_in_queue && (is_edit || spec.has(Flags::TOUCHES))
+        || site.job_databases.contains(database) && is_edit
 }
 
 async fn stored_bytes(context: &mut Context<'_>, command: &Command) -> CommandResult<usize> {

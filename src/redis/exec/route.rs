@@ -24,21 +24,13 @@ impl Route {
         writes: false,
     };
 
-    pub(crate) fn new(home: KeyHome, usage: Usage) -> Self {
+    /// Returns the route of a command. A write of a key that one site serves for all is a decision,
+    /// unless it removes nothing (`only_adds`) and is not an increment.
+    pub(crate) fn new(home: KeyHome, usage: Usage, only_adds: bool) -> Self {
         Self {
             home,
-            is_decision: usage.is_decision() || usage.writes() && home == KeyHome::Global,
-            writes: usage.writes(),
-        }
-    }
-
-    /// Returns the route of a command on the keys of a job queue. A write to such keys is a
-    /// decision, which means that only one node may run it. The exception is a write that removes
-    /// nothing (`only_adds`) and is not an increment.
-    pub(crate) fn in_queue(home: KeyHome, usage: Usage, only_adds: bool) -> Self {
-        Self {
-            home,
-            is_decision: usage.is_decision() || usage == Usage::Add || usage.writes() && !only_adds,
+            is_decision: usage.is_decision()
+                || home != KeyHome::Site && (usage == Usage::Add || usage.writes() && !only_adds),
             writes: usage.writes(),
         }
     }

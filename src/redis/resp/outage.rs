@@ -16,8 +16,7 @@ pub(crate) enum Outage {
     NoHome,
     /// No replica of a key is serving, or none has the writes on which the command depends.
     NoOwner,
-    /// The site to which the job queue is assigned is unreachable, and no other site has taken the
-    /// queue over.
+    /// An unreachable site serves the job queue, or may have taken it over.
     OutOfReach,
 }
 
@@ -78,7 +77,7 @@ impl Outage {
             Self::Unanswered => "its command got no answer, and may have been applied",
             Self::NoHome => "no home has taken its command",
             Self::NoOwner => "no owner of its keys serves",
-            Self::OutOfReach => "the queue's site is out of reach; see `causet take-over --help`",
+            Self::OutOfReach => "a site is out of reach; see `causet status`",
         }
     }
 }

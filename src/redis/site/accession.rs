@@ -1,8 +1,9 @@
-//! Prepares a newly elected home for its first command, and answers such a home's survey (protocol
-//! §27).
+//! Prepares a newly elected home for its first command, and any home for a take-over. Also answers
+//! such a home's survey (protocol §27 and §30).
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -15,6 +16,7 @@ use crate::core::wire::election::Voter;
 use crate::core::wire::relay::{Holdings, RelayId, SiteReport, decode_head, encode_head};
 use crate::core::write::Dependencies;
 use crate::redis::exec::Executor;
+use crate::service::ServiceError;
 use crate::service::site::{HomeTerm, RelayChannel, SiteHandle};
 
 /// Gathers the site's writes, and then lets this node serve. It gives up if `term` ends first.
@@ -84,6 +86,11 @@ async fn inherit(executor: &Executor, term: &HomeTerm, leadership: &Leadership) 
         history.import(&it.history);
         all.clock.merge(&it.writes);
     }
+    // The former home's last writes as a stand-in may be in no report.
+    let has_stood_in = leadership.follows_outage && !homes.report.queues.takeovers.is_empty();
+    if has_stood_in || homes.taken_over().next().is_some() {
+        executor.port.site.stand_ins.record(&all.clock);
+    }
     history.raise_timestamp(leadership.first_clock.min(limit));
     let fetched = node.await_writes(all.clone(), holders);
     let confirmed = term.await_confirmed(|confirmations| {
@@ -102,14 +109,51 @@ async fn catch_up(executor: &Executor) {
     let site = &executor.port.site.handle;
     (site.until(|view, now| view.homes.has_tried_other_sites(now))).await;
     let own = executor.port.site.name();
+    let writes = latest_writes(site, |report| report.member.site != *own).await;
+    let require = || executor.store.require(Metadata::of_writes(&writes));
+    while !writes.is_empty() && require().await.is_err() {}
+}
+
+/// Waits for the writes of all peers within reach, once for each take-over. A peer may have more of
+/// the lost site's last pops than this home.
+///
+/// # Errors
+/// If the writes have not arrived in time. After [`LAST_RESORT_MS`], the take-over begins anyway.
+pub(super) async fn prepare_takeover(executor: &Executor) -> Result<(), ServiceError> {
+    let site = &executor.port.site;
+    let latest = site.handle.read(|view, _| {
+        let takeovers = view.homes.report.queues.takeovers.values();
+        let began_ms = takeovers
+            .filter(|it| !it.has_ended)
+            .map(|it| it.began_ms)
+            .max()?;
+        Some((
+            began_ms,
+            view.homes.health.clock.ms() >= began_ms + LAST_RESORT_MS,
+        ))
+    });
+    let prepared_ms = &site.stand_ins.prepared_for_ms;
+    if let Some((began_ms, is_overdue)) = latest
+        && prepared_ms.load(Ordering::SeqCst) != began_ms
+    {
+        let writes = latest_writes(&site.handle, |_| true).await;
+        match executor.store.require(Metadata::of_writes(&writes)).await {
+            Err(error) if !is_overdue => return Err(error),
+            _ => prepared_ms.store(began_ms, Ordering::SeqCst),
+        }
+    }
+    Ok(())
+}
+
+/// Returns the latest writes of the connected peers that `is_asked` selects.
+async fn latest_writes(site: &SiteHandle, is_asked: impl Fn(&SiteReport) -> bool) -> Clock {
     let mut writes = Clock::default();
-    for (_, holdings) in survey(site, |_, report| report.member.site != *own).await {
+    for (_, holdings) in survey(site, |_, report| is_asked(report)).await {
         writes.merge(&holdings.writes);
     }
     let limit = site.view.get().homes.health.clock_limit;
     writes.retain(|_, at| at <= limit);
-    let require = || executor.store.require(Metadata::of_writes(&writes));
-    while !writes.is_empty() && require().await.is_err() {}
+    writes
 }
 
 /// Asks the connected peers that `is_asked` selects what they have, and returns their answers.

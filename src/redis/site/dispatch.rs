@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::relay::OutgoingRelay;
 use super::retries::{self, PAUSE_MIN, Retries, Setback};
-use super::{delegation, replies};
+use super::{accession, delegation, replies};
 use crate::core::redis::home::Place;
 use crate::core::request::ClientRefusal;
 use crate::core::roles::KeyHome;
@@ -217,12 +217,19 @@ impl Dispatch<'_, '_, '_> {
         if is_assigned && let Some(writes) = site.stand_ins.unadopted(&site.handle) {
             let adopted = Box::pin(site.stand_ins.adopt(writes, self.context.store)).await;
             adopted.map_err(CommandError::from)?;
+            retries::check_client(self.context).await;
+        }
+        let stands_in = is_assigned && site.stands_in_for(route.home);
+        if stands_in && route.is_decision {
+            let prepared = Box::pin(accession::prepare_takeover(self.executor)).await;
+            prepared.map_err(CommandError::from)?;
+            retries::check_client(self.context).await;
         }
         let is_first = !self.context.held.is_pending();
         let start = self.context.out.offset();
         let result = self.execute(Some(route)).await;
         let context = &mut *self.context;
-        if is_assigned && route.writes && site.stands_in_for(route.home) {
+        if stands_in && route.writes {
             site.stand_ins.record(&context.caller.written);
         }
         // The caller inspects an error or the reply of a blocking command at once, and a read can

@@ -1,4 +1,4 @@
-//! The databases without a role in which job workers have waited (protocol §30).
+//! The databases without a role in which job workers have sent blocking pops (protocol §30).
 //!
 //! In a cluster of one site, a worker needs no queue database. It still exits at an error that
 //! Redis never sends, so its database's connections must close in an outage, as a queue's do. A

@@ -98,7 +98,7 @@ impl SiteState {
 
     /// True if `database` is configured to hold job queues.
     pub(crate) fn is_queue(&self, database: Database) -> bool {
-        self.queue_site(self.home_of_database(database)).is_some()
+        (self.roles.assignments).is_queue(self.home_of_database(database))
     }
 
     /// True if some keys may be job queues.
@@ -108,17 +108,11 @@ impl SiteState {
             && self.job_databases.is_empty())
     }
 
-    /// True if `database` holds the job queues of a site that is unreachable. This node must then
-    /// not remove jobs from those queues.
+    /// True if `database` belongs to a site that is unreachable. This node must then remove none of
+    /// its keys.
     pub(crate) fn is_out_of_reach(&self, database: Database) -> bool {
         let keys = self.home_of_database(database);
         (self.handle).read(|view, now| view.homes.is_out_of_reach(keys, now))
-    }
-
-    /// Returns the site that keys with this `home` are assigned to, if those keys have the role
-    /// `queue`.
-    pub(crate) fn queue_site(&self, home: KeyHome) -> Option<&Zone> {
-        self.roles.assignments.queue_site(home)
     }
 
     /// True if the keys with this `home` belong to another site, in whose place this home runs

@@ -5,6 +5,8 @@
 //! command that no two sites may run unaware of each other) on its assigned keys. If no site has
 //! stood in, no command waits at all.
 
+use std::sync::atomic::AtomicU64;
+
 use parking_lot::Mutex;
 
 use crate::core::clock::Clock;
@@ -18,6 +20,8 @@ pub(crate) struct StandIns {
     pub(crate) made: SharedValue<Clock>,
     /// The writes of other sites' stand-ins that this node's causal history includes.
     adopted: Mutex<Clock>,
+    /// The beginning of the last take-over for which this node has fetched its peers' writes.
+    pub(crate) prepared_for_ms: AtomicU64,
 }
 
 impl StandIns {

@@ -26,7 +26,7 @@ pub(crate) enum Usage {
     /// Like `Update`, but it can acquire an application's lock.
     LocalUpdate,
     /// Like `Update`, but adds to this writer's own running total, as in a PN-counter. It must run
-    /// on a single node only for a key under `--redis-global`, or in a job queue.
+    /// on a single node only for a key that one site serves for all.
     Add,
     /// Runs a script, whose calls check their own grants.
     Script,

@@ -1,10 +1,10 @@
 //! The keys of other sites: take-overs of their queues, and writes as their stand-in.
 
 use causet::core::clock::Clock;
-use causet::core::redis::home::TakeoverRefusal;
+use causet::core::redis::home::{ResumptionRefusal, TakeoverRefusal};
 use causet::core::roles::{Assignments, KeyHome, KeyRoles};
 use causet::core::wire::relay::{QueueReport, RelayFrame, Takeover, WaiterMessage};
-use causet::messages::site::{SiteEvent, TakeOver};
+use causet::messages::site::{BeginServing, Resume, SiteEvent, TakeOver};
 
 use super::rig::{Rig, homes, zone};
 use crate::builders::{address, at, writer};
@@ -51,9 +51,50 @@ fn a_take_over_needs_a_lost_site_and_peers_with_the_role_and_ends_at_the_sites_r
         returned.report(|it| it.queues = roles).await;
         let refusal = TakeoverRefusal::WithinReach(zone("west"));
         assert_eq!(take_over(&rig, "west").await, Err(refusal));
+        returned.report(|it| it.home_term = Some(1)).await;
         drop(returned);
         pass(1_000).await;
         assert!(is_barred());
+    });
+}
+
+#[test]
+fn a_home_reports_that_it_stands_in_until_the_last_command_of_a_take_over_has_ended() {
+    in_virtual_time(async {
+        let (mut rig, _) = without_west().await;
+        let term = rig.await_term().await;
+        rig.site.tell(BeginServing { term });
+        assert_eq!(take_over(&rig, "west").await, Ok(()));
+        let command = rig.admit().unwrap();
+
+        let mut returned = rig.open("west");
+        returned.report(|it| it.home_term = Some(1)).await;
+        pass(1_000).await;
+        let standing_in = || rig.view.get().homes.report.queues.standing_in.clone();
+        assert_eq!(rig.view.get().homes.taken_over().count(), 0);
+        assert_eq!(standing_in(), [zone("west")].into());
+        drop(command);
+        pass(1).await;
+        assert_eq!(standing_in(), [].into());
+    });
+}
+
+#[test]
+fn an_order_to_resume_goes_to_the_home_of_the_present_term() {
+    in_virtual_time(async {
+        let rig = Rig::start();
+        let resume = async || rig.site.ask(|reply| Resume { reply }).await;
+        assert_eq!(resume().await, Err(ResumptionRefusal::NoHome));
+        let mut home = rig.open("east");
+        home.report(|it| {
+            it.home_term = Some(7);
+            it.queues.unheard.insert(zone("west"));
+        })
+        .await;
+        pass(200).await;
+        assert_eq!(resume().await, Ok([zone("west")].into()));
+        let order = rig.view.get().homes.report.queues.resumption;
+        assert_eq!(order.map(|it| it.term), Some(7));
     });
 }
 

@@ -16,7 +16,7 @@ use causet::core::roles::KeyHome;
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
 use causet::core::wire::election::{ElectionMessage, Voter};
-use causet::core::wire::relay::{Condition, RelayFrame, SiteMember, SiteReport};
+use causet::core::wire::relay::{Condition, RelayFrame, SiteMember, SiteReport, Takeovers};
 use causet::messages::causality::{AwaitWrites, ReadHealth};
 use causet::messages::peers::RelayOpened;
 use causet::messages::shared_value::SharedValue;
@@ -133,6 +133,8 @@ impl Rig {
                     publication: 100,
                 },
             },
+            disk: None,
+            takeovers: Takeovers::new(),
             clock,
             seed: 0,
             scopes: &[Scope::Site],

@@ -13,6 +13,7 @@ use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{DeleteRetention, LogUsage, SegmentUsage, StoreReplay};
+use causet::core::wire::relay::Takeovers;
 use causet::core::wire::{PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
 use causet::messages::causality::{ClientReply, DismissLosses};
@@ -54,6 +55,10 @@ impl Disk for FakeDisk {
     }
 
     fn store_notes(&self, _: MemberNotes) {}
+
+    fn store_takeovers(&self, _: Takeovers) -> LocalBoxFuture<'static, ()> {
+        unreachable!("`Store` stores no take-over")
+    }
 
     fn is_full(&self) -> bool {
         self.is_full.get()

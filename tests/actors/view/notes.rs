@@ -8,6 +8,7 @@ use causet::core::membership::liveness::{Contact, LinkStatus, LivenessReport};
 use causet::core::membership::regions::RegionReport;
 use causet::core::membership::view::{MemberNotes, ROUND_MS};
 use causet::core::wire::link::VersionRange;
+use causet::core::wire::relay::Takeovers;
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
 use causet::messages::peers::LivenessReported;
 use futures::future::LocalBoxFuture;
@@ -31,6 +32,10 @@ impl Disk for NotesDisk {
 
     fn store_notes(&self, notes: MemberNotes) {
         self.0.replace(notes);
+    }
+
+    fn store_takeovers(&self, _: Takeovers) -> LocalBoxFuture<'static, ()> {
+        unreachable!("`View` stores no take-over")
     }
 
     fn is_full(&self) -> bool {

@@ -1,10 +1,12 @@
 //! Lists, streams, and the job queues that have one home.
 
 mod blocking;
+mod full_store;
 mod ordinary_keys;
 mod regions;
 mod roles;
 mod shards;
+mod takeovers;
 
 use super::sites::clients;
 use crate::support::redis::{self, Client, incompressible};

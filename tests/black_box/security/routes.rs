@@ -82,6 +82,7 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         Route::DismissLosses => ("DELETE", "/losses", ADMIN),
         Route::TakeOver => ("PUT", "/redis/take-over", ADMIN),
         Route::Promote => ("PUT", "/redis/promote", ADMIN),
+        Route::Resume => ("PUT", "/redis/resume", ADMIN),
         Route::BatchGet => (
             "POST",
             "/batch/get",
@@ -146,7 +147,7 @@ fn status_if_permitted(method: &str, target: &str) -> u16 {
         (Some(_), "GET" | "HEAD" | "DELETE") if target == "/kvs/app1" => 404,
         (Some(_), "GET" | "HEAD") if !target.starts_with("/watch") => 200,
         (Some(_), "DELETE") if target == "/losses" => 200,
-        (Some(_), "PUT") if target == "/redis/promote" => 409,
+        (Some(_), "PUT") if ["/redis/promote", "/redis/resume"].contains(&target) => 409,
         (Some(_), _) => 400,
     }
 }

@@ -121,46 +121,6 @@ fn other_keys_do_not_wait_for_the_site_of_the_global_keys() {
 }
 
 #[test]
-fn a_site_that_starts_before_its_link_repeats_no_number() {
-    for node in [0, 1] {
-        run(async move {
-            let sites = Sites::settled(layout(&[2, 2])).await;
-            for node in [1, 0] {
-                sites.stop(node).await;
-            }
-            assert_eq!(sites.call(2, "INCR global:n").await, "1");
-            sites.separate(&[0, 1], &[2, 3]);
-            sites.start(0);
-            sites.start(1);
-            assert_eq!(sites.call(node, "SETNX lock a").await, "1");
-            assert_eq!(sites.code(node, "INCR global:n").await, "-TRYAGAIN");
-        });
-    }
-}
-
-#[test]
-fn a_site_that_starts_before_its_link_repeats_no_decision_and_waits_only_10_s() {
-    for (is_healed, expected) in [(true, "0"), (false, "1")] {
-        run(async move {
-            let sites = Sites::settled(layout(&[2, 2])).await;
-            for node in [1, 0] {
-                sites.stop(node).await;
-            }
-            assert_eq!(sites.call(2, "SETNX global:item a").await, "1");
-            sites.separate(&[0, 1], &[2, 3]);
-            sites.start(0);
-            sites.start(1);
-            assert_eq!(sites.call(0, "SETNX lock a").await, "1");
-            assert_eq!(sites.code(0, "SETNX global:item b").await, "-TRYAGAIN");
-            if is_healed {
-                sites.network.heal();
-            }
-            assert_eq!(sites.call(0, "SETNX global:item b").await, expected);
-        });
-    }
-}
-
-#[test]
 fn after_a_heal_the_east_learns_of_the_locks_of_its_stand_in() {
     run(async {
         let sites = Sites::settled(layout(&[2, 2])).await;
@@ -189,7 +149,7 @@ fn a_site_that_is_far_behind_its_stand_in_skips_none_of_its_locks() {
 }
 
 #[test]
-fn planned_stops_in_the_east_fail_no_global_command_of_the_west() {
+fn planned_restarts_in_the_east_fail_no_global_command_of_the_west() {
     run(async {
         let sites = Sites::settled(layout(&[2, 2])).await;
         let stops = async {
@@ -197,10 +157,8 @@ fn planned_stops_in_the_east_fail_no_global_command_of_the_west() {
                 sleep_ms(500).await;
                 sites.restart(node).await;
             }
-            for node in [0, 1] {
-                sleep_ms(500).await;
-                sites.stop(node).await;
-            }
+            sleep_ms(500).await;
+            sites.stop(0).await;
             sleep_ms(2_000).await;
         };
         let increment = |_| "INCR global:n".to_owned();

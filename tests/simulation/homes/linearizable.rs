@@ -36,6 +36,7 @@ fn assert_survives_for(lasts_ms: u64, layout: &Layout, kinds: &[EventKind]) {
             ..layout.clone()
         },
         has_long_spans: false,
+        shares_keys: false,
         events: vec![Event {
             kind: *kind,
             region: 0,
@@ -92,6 +93,26 @@ fn a_region_of_two_is_one_redis_while_a_disk_hangs_for_long() {
 fn drawn_regions_are_linearizable() {
     let batch = run_all((1..=4).map(LinearizablePlan::from_seed));
     assert_occur(&batch, &["replies judged"]);
+}
+
+#[test]
+fn two_regions_share_each_global_key_and_queue_as_one_object() {
+    use EventKind::{Crash, Cut, RegionRestart};
+    let kinds = [Crash, Cut, RegionRestart, RegionRestart];
+    let plan = |(kind, seed): (EventKind, u64)| LinearizablePlan {
+        seed,
+        layout: layout(&[2, 2]),
+        has_long_spans: false,
+        shares_keys: true,
+        events: vec![Event {
+            kind,
+            region: 0,
+            hits_home: true,
+            lasts_ms: 12_000,
+        }],
+    };
+    let batch = run_all(kinds.into_iter().zip(1..).map(plan));
+    assert_occur(&batch, &["Cut: judged", "RegionRestart: judged"]);
 }
 
 #[test]

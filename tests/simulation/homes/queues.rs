@@ -12,6 +12,7 @@ fn a_drained_job_does_not_return_after_restarts_at_the_site_that_took_it() {
             sleep_ms(1_000).await;
             sites.separate(&[0, 1], &[2, 3]);
             sleep_ms(5_000).await;
+            sites.take_over(2, 0).await.unwrap();
             assert_eq!(sites.call(2, "LPOP jobs").await, "a");
             sleep_ms(2_000).await;
             for node in [2, 3] {

@@ -74,6 +74,9 @@ struct Arguments {
     /// Take regions through one failure at a time, and judge their replies for linearizability
     #[arg(long, conflicts_with_all = ["PlanKind", "site", "homes", "strings"])]
     linearizable: bool,
+    /// With --linearizable: let two regions share global keys and queues, also through take-overs
+    #[arg(long, requires = "linearizable")]
+    shared: bool,
     /// Add clients of Redis strings; not with --homes
     #[arg(long)]
     strings: bool,
@@ -89,6 +92,14 @@ struct Arguments {
 }
 
 impl Arguments {
+    fn linearizable_plan(&self, seed: u64) -> LinearizablePlan {
+        if self.shared {
+            LinearizablePlan::with_shared_keys(seed)
+        } else {
+            LinearizablePlan::from_seed(seed)
+        }
+    }
+
     fn homes_plan(&self, seed: u64) -> HomesPlan {
         let plan = if self.groups {
             HomesPlan::with_groups(seed)
@@ -298,7 +309,7 @@ fn main() -> ExitCode {
         }
         Some(seed) if arguments.linearizable => replay_whole(
             seed,
-            &LinearizablePlan::from_seed(seed),
+            &arguments.linearizable_plan(seed),
             LinearizablePlan::run,
         ),
         Some(seed) => replay(&arguments, seed),
@@ -325,7 +336,7 @@ fn run_one(arguments: &Arguments, seed: u64) -> BatchSummary {
     } else if arguments.homes {
         result.add_report(seed, arguments.homes_plan(seed).run());
     } else if arguments.linearizable {
-        result.add_report(seed, LinearizablePlan::from_seed(seed).run());
+        result.add_report(seed, arguments.linearizable_plan(seed).run());
     } else {
         let plan = arguments.plan(seed);
         result.add(&plan, run(&plan));

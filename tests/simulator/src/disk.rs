@@ -13,6 +13,7 @@ use causet::core::replica::ReplicaCheckpoint;
 use causet::core::replica::durability::persistence::DiskRoom;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::store::{Store, StoreReplay};
+use causet::core::wire::relay::Takeovers;
 use causet::disk::{Disk, PersistBatch, PersistOutcome, RecoveredState};
 use futures::future::LocalBoxFuture;
 use rand::rngs::ChaCha8Rng;
@@ -41,6 +42,7 @@ struct DiskImage {
     collected: Clock,
     checkpoint: Option<ReplicaCheckpoint>,
     notes: MemberNotes,
+    takeovers: Takeovers,
     generation: Generation,
     /// Saves that have completed but are not yet durable, oldest first.
     unsynced: VecDeque<PersistBatch>,
@@ -110,6 +112,7 @@ impl Machine {
             collected: Clock::default(),
             checkpoint: None,
             notes: MemberNotes::default(),
+            takeovers: Takeovers::new(),
             generation: Generation::UNKNOWN,
             unsynced: VecDeque::new(),
             in_flight: None,
@@ -140,6 +143,7 @@ impl Machine {
             generation: image.generation,
             checkpoint: image.checkpoint.clone(),
             notes: image.notes.clone(),
+            takeovers: image.takeovers.clone(),
             versions,
         }
     }
@@ -173,6 +177,7 @@ impl Machine {
             copy.collected = image.collected.clone();
             copy.checkpoint.clone_from(&image.checkpoint);
             copy.notes.clone_from(&image.notes);
+            copy.takeovers.clone_from(&image.takeovers);
             copy.generation = image.generation;
         }
         snapshot
@@ -220,6 +225,16 @@ impl Observable for PersistBatch {
     fn add_to(&self, transcript: &Transcript) {
         transcript.add_bytes(&self.changes.clone().take_bytes());
         transcript.add(&(&self.changes.collected, &self.checkpoint, self.sync));
+    }
+}
+
+impl SimulatedDisk {
+    fn replace_file(&self, write: impl FnOnce(&mut DiskImage)) {
+        let mut image = self.image.borrow_mut();
+        let is_lost = matches!(image.state, DiskState::Failing | DiskState::Lying);
+        if image.process_number == self.process_number && !is_lost {
+            write(&mut image);
+        }
     }
 }
 
@@ -286,11 +301,12 @@ impl Disk for SimulatedDisk {
     }
 
     fn store_notes(&self, notes: MemberNotes) {
-        let mut image = self.image.borrow_mut();
-        let is_lost = matches!(image.state, DiskState::Failing | DiskState::Lying);
-        if image.process_number == self.process_number && !is_lost {
-            image.notes = notes;
-        }
+        self.replace_file(|image| image.notes = notes);
+    }
+
+    fn store_takeovers(&self, takeovers: Takeovers) -> LocalBoxFuture<'static, ()> {
+        self.replace_file(|image| image.takeovers = takeovers);
+        Box::pin(async {})
     }
 
     fn is_full(&self) -> bool {

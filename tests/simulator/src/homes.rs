@@ -237,7 +237,8 @@ impl HomesPlan {
         let rng = &mut ChaCha8Rng::seed_from_u64(self.seed);
         let records = Records::default();
         let mut operator = Operator::new(deployment, judge, rng.random());
-        operator.takes_over = self.has_queue_roles && rng.random();
+        operator.takes_over =
+            self.workload == Workload::Queues && (!self.has_queue_roles || rng.random());
         if self.workload == Workload::LongGroups {
             let groups = LongGroups::new(deployment, judge, &operator, &self.layout);
             return groups.run(&self.episodes, rng).await;

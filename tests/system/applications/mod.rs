@@ -6,7 +6,7 @@
 //!
 //! `move.py` takes two of the applications from redis-server to the sites and back. `crashes.py`
 //! takes job workers through crashes and freezes, also at Redis with Sentinel. `backlogs.py` gives
-//! Laravel and huey thousands of due jobs at once.
+//! Laravel and huey thousands of due jobs at once. `one_region.py` runs workers without settings.
 //!
 //! `scripts/redis-libraries` also runs the ignored tests.
 
@@ -220,6 +220,25 @@ fn check_queues(script: &str, frameworks: &[&str], settings: &[(&str, &str)]) {
     deployment.assert_nothing_was_refused();
 }
 
+fn check_one_region(frameworks: &[&str]) {
+    let Some(wan) = network() else {
+        return;
+    };
+    let cluster = redis::site_of([(); 2].map(|()| wan.redis_node(0)));
+    let addresses = [(); 2].map(|()| ports::loopback(ports::take()));
+    let _balancers = [0, 1].map(|node| {
+        let recipe = haproxy::recipe("balance roundrobin", [&cluster[0], &cluster[1]])
+            .replace("127.0.0.1:6379", &addresses[node].to_string());
+        Haproxy::spawn(&recipe, identity)
+    });
+    for address in addresses {
+        until(TIMEOUT, "the balancer uses a node", || {
+            connect(address).try_call(&["PING"]).is_ok()
+        });
+    }
+    run_scenario("one_region.py", frameworks, addresses, |_| {});
+}
+
 fn check_control(applications: &[&str]) {
     let Some(_wan) = network() else {
         return;
@@ -250,6 +269,17 @@ fn laravel_django_and_flask_work_with_redis() {
 #[test]
 fn celery_and_laravels_queue_work_at_two_sites() {
     check_queues("scenario.py", &["celery", "laravel-phpredis"], &[]);
+}
+
+#[test]
+fn celery_works_in_database_0_of_one_region() {
+    check_one_region(&["celery"]);
+}
+
+#[test]
+#[ignore = "needs the packages of scripts/redis-libraries"]
+fn rq_and_bullmq_work_in_database_0_of_one_region() {
+    check_one_region(&["rq", "bullmq"]);
 }
 
 #[test]

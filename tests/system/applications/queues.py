@@ -27,7 +27,12 @@ UNSUPERVISED = 'exec "$@" work >worker.log 2>&1'
 
 class Queue(Application):
     def __init__(
-        self, directory: Path, redis_ports: Sequence[int], sites: Sequence[int] = SITES, launcher: str = SUPERVISED
+        self,
+        directory: Path,
+        redis_ports: Sequence[int],
+        sites: Sequence[int] = SITES,
+        launcher: str = SUPERVISED,
+        databases: Sequence[int] = DATABASES,
     ) -> None:
         super().__init__(directory, redis_ports)
         self.done = directory / "done"
@@ -35,7 +40,7 @@ class Queue(Application):
         self.workers = {}
         packages = ARQ_PACKAGES if directory.name == "arq" else PACKAGES
         for site in sites:
-            variables = {"REDIS_DATABASE": str(DATABASES[site]), "PYTHONPATH": f"{packages}:{FOLDER}"}
+            variables = {"REDIS_DATABASE": str(databases[site]), "PYTHONPATH": f"{packages}:{FOLDER}"}
             program: list[str | Path]
             match directory.name:
                 case "laravel-phpredis" | "laravel-predis":

@@ -35,6 +35,12 @@ fn two_sites(path: Path) -> Option<(Wan, Cluster)> {
     Some((wan, cluster))
 }
 
+fn take_over_east(node: &Replica) {
+    until(TIMEOUT, "west takes over", || {
+        node.cli(&["take-over", "east", "--yes"]).code == Some(0)
+    });
+}
+
 /// An application with connections to two nodes, which it uses in turn.
 struct Pool {
     connections: [Client; 2],
@@ -158,7 +164,10 @@ fn commands_and_site_locks_work_through_a_cut_and_a_long_repair() {
         pool.connection()
             .fill(&format!("page{site}:"), PAGES, 20_000);
         pool.connection().run_all(counters("INCR"));
-        // In a cut, west stands in for east, so each side grants a global lock once.
+        // Once west has taken east over, each side grants a global lock once.
+        if site == 1 {
+            take_over_east(&cluster[nodes[0]]);
+        }
         pool.connection().expect("SET global:job me NX", "OK");
         pool.connection().expect("SET global:job me NX", "nil");
     }
@@ -199,6 +208,7 @@ fn global_decisions_during_a_repair_send_no_command_to_a_far_owner() {
     cluster.await_separation();
     let mut far = Client::of(&cluster[1 - home]);
     far.fill("page", PAGES, 20_000);
+    take_over_east(&cluster[1 - home]);
     far.expect("SET global:job me NX", "OK");
 
     let mut pool = Pool::of(&cluster, [home, home]);

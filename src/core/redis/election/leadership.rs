@@ -17,6 +17,9 @@ pub struct Leadership {
     pub sources: BTreeSet<Voter>,
     /// True if the site has just started, or has had no running home for long.
     pub must_catch_up: bool,
+    /// True if the site has been down for longer than a failover takes, so that another site may
+    /// have taken it over.
+    pub follows_outage: bool,
     /// The home's timestamps begin above this one, and so above those of the former home.
     pub first_clock: Timestamp,
     /// The end of the lease; zero before the first.
@@ -39,9 +42,13 @@ pub struct Leadership {
 
 impl Leadership {
     pub(super) fn new(tally: &Tally, record: &RosterRecord, contacts: &Contacts) -> Self {
+        let was_silent_for = |ms| tally.silence_ms.is_none_or(|it| it >= ms);
+        let must_catch_up = was_silent_for(LAST_RESORT_MS);
         Self {
             sources: record.members().collect(),
-            must_catch_up: tally.silence_ms.is_none_or(|it| it >= LAST_RESORT_MS),
+            must_catch_up,
+            follows_outage: must_catch_up
+                || !tally.has_roster_majority && was_silent_for(contacts.timing.failover_ms()),
             first_clock: tally.clock,
             silent_home: (contacts.last_home()).filter(|it| !tally.electors.contains(&it.0)),
             elected_at: contacts.now,

@@ -103,6 +103,7 @@ impl Homes {
         let Some(topology) = self.leadership().and(self.peers.topology.as_deref()) else {
             return;
         };
+        let is_new = office.is_none();
         let mut office = office.unwrap_or_default();
         office.term = term;
         let inside = self.peers.site_nodes();
@@ -115,6 +116,9 @@ impl Homes {
         };
         self.report.home_term = (office.stage == Stage::Serving).then_some(term);
         self.office = Some(office);
+        if is_new && self.leadership().is_some_and(|it| it.follows_outage) {
+            self.begin_return();
+        }
     }
 }
 

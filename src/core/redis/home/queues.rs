@@ -1,28 +1,28 @@
 //! The rules for the keys that one site serves for all sites: global keys, the prefixes of
-//! `--redis-home`, and job queues (protocol §30). A site serves the queues of an unreachable site
-//! only after an operator has allowed it. That permission is called a *take-over*.
+//! `--redis-home`, and job queues (protocol §30). A site runs decisions on the keys of an
+//! unreachable site only after an operator has allowed it. That permission is called a *take-over*.
 //!
-//! A take-over is a last-writer-wins register that the nodes of one site share in their reports.
-//! Any of these nodes ends the take-over once that node has a link to the other site, or to a third
-//! site with an earlier take-over.
+//! A take-over is a last-writer-wins register that the nodes of one site share in their reports,
+//! and store. Any of these nodes ends the take-over once that node has a link to the other site's
+//! home, or to a third site with an earlier take-over.
+
+use std::collections::BTreeSet;
 
 use super::Homes;
 use crate::core::Millis;
 use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Address, Zone};
-use crate::core::redis::election::LAST_RESORT_MS;
 use crate::core::roles::{KeyHome, KeyRoles};
-use crate::core::wire::relay::{SiteReport, Takeover};
+use crate::core::wire::relay::{QueueReport, SiteReport, Takeover};
 
-/// The reason why this node's site may not take over the job queues of another site. Nothing was
-/// changed.
+/// The reason why this node's site may not take over the keys of another site. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TakeoverRefusal {
     /// The node has no Redis port, and so no site.
     #[error("this node has no Redis port")]
     NoSite,
-    /// None of this node's databases is a queue of the named site.
-    #[error("no database of this node has the role queue:{0}")]
+    /// This node's settings give no key to the named site.
+    #[error("no database of this node has the role queue:{0}, and no other setting gives it keys")]
     NoQueue(Zone),
     /// This node itself belongs to the named site.
     #[error("this node belongs to {0}; select a node of the site that is to stand in")]
@@ -33,9 +33,8 @@ pub enum TakeoverRefusal {
     /// The given third site has already taken over the queues.
     #[error("{0} has already taken over these queues; run their workers there")]
     TakenBy(Zone),
-    /// The given connected peer would ignore the take-over, because that peer does not report the
-    /// same queues.
-    #[error("{0} has other queues in its --redis-db")]
+    /// The given connected peer gives other keys to the named site.
+    #[error("{0} gives that site other keys, by --redis-db, --redis-home or --redis-global-site")]
     OtherRoles(Address),
 }
 
@@ -50,7 +49,6 @@ impl Homes {
         let names = self.global_names.iter();
         let global = names.filter_map(|it| Some((global_site.as_ref()?, it)));
         self.report.queues.served = roles.assignments.pairs().chain(global).map(owned).collect();
-        self.report.queues.roles = roles.assignments.queues().map(owned).collect();
         self.assignments = roles.assignments.clone();
         self.global_site = global_site;
         self
@@ -79,27 +77,29 @@ impl Homes {
         }
     }
 
-    /// True if `keys` are the job queues of another site that is unreachable, and this node's site
-    /// has not taken them over.
+    /// True if this node's site is `site`, or has taken it over.
+    pub(super) fn serves(&self, site: &Zone) -> bool {
+        site == self.site() || self.taken_over().any(|it| it == site)
+    }
+
+    /// True if no decision may run on `keys`, because an unreachable site serves them, or may have
+    /// taken them over.
     pub fn is_out_of_reach(&self, keys: KeyHome, now: Millis) -> bool {
-        let queue = self.assignments.queue_site(keys);
-        queue.is_some_and(|site| self.lacks_queues_of(site, now))
+        let is_unreachable = |site| !self.peers.reaches(site, now);
+        match self.site_of(keys).filter(|_| keys != KeyHome::Site) {
+            Some(site) if self.serves(site) => {
+                self.report.queues.unheard.iter().any(is_unreachable)
+            }
+            Some(site) => is_unreachable(site),
+            None => false,
+        }
     }
 
-    fn lacks_queues_of(&self, site: &Zone, now: Millis) -> bool {
-        let is_taken = self.taken_over().any(|it| it == site);
-        site != self.site() && !self.peers.reaches(site, now) && !is_taken
-    }
-
-    /// Iterates over the sites whose job queues refuse pops. A site may appear more than once.
-    pub fn queues_out_of_reach(&self, now: Millis) -> impl Iterator<Item = &Zone> {
-        let sites = self.assignments.queues().map(|it| it.0);
-        sites.filter(move |it| !self.awaits_sites() && self.lacks_queues_of(it, now))
-    }
-
-    /// True shortly after a start or a pause, while decisions wait for the other sites.
-    pub(super) fn awaits_sites(&self) -> bool {
-        self.started_at.is_none() || self.awaits_sites_since.is_some()
+    /// Iterates over the other sites whose keys refuse decisions. A site may appear more than once.
+    pub fn sites_out_of_reach(&self, now: Millis) -> impl Iterator<Item = &Zone> {
+        let sites = self.report.queues.served.iter().map(|it| &it.0);
+        let lost = sites.filter(move |it| !self.serves(it) && !self.peers.reaches(it, now));
+        lost.filter(|_| !self.awaits_sites())
     }
 
     /// Records a report from the present connection to `peer`. The nodes of a site share their
@@ -118,47 +118,37 @@ impl Homes {
         self.peers.receive(peer, report);
     }
 
-    /// Ends the take-over of each site that is reachable again, or whose queues a third site took
-    /// over first. Also ends the wait for the other sites, once each site's home has told what it
-    /// wrote as a stand-in, or after [`LAST_RESORT_MS`].
-    pub(super) fn review_assigned_keys(&mut self, now: Millis) {
+    /// Ends the take-over of each site that is back, that has no keys any more, or that a third
+    /// site took over first.
+    pub(super) fn review_takeovers(&mut self) {
         let mut takeovers = std::mem::take(&mut self.report.queues.takeovers);
         for (site, own) in &mut takeovers {
             let other = self.first_other_takeover(site);
-            let is_second = other.is_some_and(|it| it < (*own, self.site()));
-            own.has_ended |= is_second || self.peers.has_link_to(site);
+            own.has_ended |= other.is_some_and(|it| it < (*own, self.site()))
+                || (self.peers.home_of(site).or(self.peers.old_node_of(site))).is_some()
+                || prefixes_of(site, &self.report.queues).is_empty();
         }
         self.report.queues.takeovers = takeovers;
-        let Some(since) = self.awaits_sites_since else {
-            return;
-        };
-        // A connection from before a pause may be dead, and ends only a moment after the pause.
-        let is_fresh = self.started_at == Some(since) || now >= since + self.timing.lag_ms;
-        let has_heard_all = is_fresh
-            && self.peers.knows_all_sites()
-            && (self.peers.outsiders()).all(|(_, site)| self.peers.home_of(site).is_some());
-        if has_heard_all || now >= since + LAST_RESORT_MS {
-            self.awaits_sites_since = None;
-        }
     }
 
-    /// Lets this node's site serve the queues of `site`, until `site` is within reach again.
+    /// Lets this node's site serve the keys of `site`, until `site` is back.
     ///
     /// # Errors
     /// [`TakeoverRefusal`] if two sites could then hand out the same job, or if the take-over would
     /// have no effect.
     pub fn take_over(&mut self, site: &Zone) -> Result<(), TakeoverRefusal> {
-        let roles = &self.report.queues.roles;
-        if roles.iter().all(|it| it.0 != *site) {
+        let prefixes = prefixes_of(site, &self.report.queues);
+        if prefixes.is_empty() {
             return Err(TakeoverRefusal::NoQueue(site.clone()));
         }
         if self.site() == site {
             return Err(TakeoverRefusal::OwnSite(site.clone()));
         }
-        if let Some((peer, _)) = self.peers.linked().find(|it| it.1.queues.roles != *roles) {
+        let disagrees = |it: &SiteReport| prefixes_of(site, &it.queues) != prefixes;
+        if let Some((peer, _)) = self.peers.linked().find(|it| disagrees(it.1)) {
             return Err(TakeoverRefusal::OtherRoles(peer));
         }
-        if self.peers.has_link_to(site) {
+        if self.peers.has_link_to(site) || self.peers.old_node_of(site).is_some() {
             return Err(TakeoverRefusal::WithinReach(site.clone()));
         }
         if let Some((_, third)) = self.first_other_takeover(site) {
@@ -174,7 +164,7 @@ impl Homes {
         Ok(())
     }
 
-    /// Iterates over the sites whose job queues this node's site has taken over.
+    /// Iterates over the sites that this node's site has taken over.
     pub fn taken_over(&self) -> impl Iterator<Item = &Zone> {
         let takeovers = self.report.queues.takeovers.iter();
         takeovers.filter(|it| !it.1.has_ended).map(|it| it.0)
@@ -188,11 +178,17 @@ impl Homes {
     }
 
     /// Returns the earliest take-over of `lost` by another reachable site, and that site's name.
-    fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
+    pub(super) fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
         let reports = self.peers.linked().map(|it| it.1);
         reports
             .filter_map(|it| Some((*it.queues.takeovers.get(lost)?, &it.member.site)))
             .filter(|(takeover, site)| !takeover.has_ended && *site != self.site())
             .min()
     }
+}
+
+/// Returns the prefixes that a node's settings give to `site`.
+fn prefixes_of<'r>(site: &Zone, report: &'r QueueReport) -> BTreeSet<&'r str> {
+    let served = report.served.iter().filter(|it| it.0 == *site);
+    served.map(|it| it.1.as_str()).collect()
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{DOCUMENT, fields, names, operation, public_routes, resolve};
 use crate::core::id::ShardId;
-use crate::core::redis::home::{PromotionRefusal, TakeoverRefusal};
+use crate::core::redis::home::{PromotionRefusal, ResumptionRefusal, TakeoverRefusal};
 use crate::core::request::ClientRefusal;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
@@ -66,6 +66,7 @@ fn service_errors() -> impl IntoIterator<Item = ServiceError> {
         TooManyWatchers, NoOwnerAvailable, ForwardUnanswered, ActorStopped, NoSuchShard,
         NotInView, ViewFull, SelfForgotten, InAnotherShard, TooFewNodes, ReshardSuperseded,
         TakeoverRefused(TakeoverRefusal::NoSite), PromotionRefused(PromotionRefusal::NoPort),
+        ResumptionRefused(ResumptionRefusal::NoPort),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Queues and feeds at two sites.
 
 use super::HOMES;
+use super::roles::{await_warning, take_over};
 use crate::redis::sites::two_sites_with;
 use crate::support::redis::Client;
 use crate::support::{TIMEOUT, until};
@@ -27,12 +28,19 @@ fn workers_at_both_sites_share_one_queue_and_get_each_job_once() {
 }
 
 #[test]
-fn a_site_drains_the_queue_of_one_that_is_out_of_reach_and_no_job_returns() {
+fn a_site_drains_the_queue_of_another_only_after_a_take_over_and_no_job_returns() {
     let sites = two_sites_with(HOMES);
     let [mut east, mut west] = sites.clients(2);
     east.run_all(["RPUSH jobs a b c d"]);
     assert_eq!(pop(&mut east), "a");
     sites.cut();
+    await_warning(
+        &sites.cluster[1],
+        "site west cannot reach the queues of east",
+    );
+    west.expect("LPOP jobs", "-TRYAGAIN");
+    west.expect("BLPOP jobs 0.01", "nil");
+    take_over(&sites.cluster[1], "east").expect_code(0);
     assert_eq!([pop(&mut west), pop(&mut west)], ["b", "c"]);
     east.run_all(["RPUSH jobs e"]);
     sites.heal();
@@ -49,6 +57,8 @@ fn a_site_that_wakes_hands_out_no_job_that_was_drained_while_it_was_frozen() {
     sites.cluster.await_convergence(TIMEOUT);
     sites.cluster[0].freeze();
     sites.cluster.await_views(TIMEOUT, &[1], &[1]);
+    await_warning(&sites.cluster[1], "run causet take-over east");
+    take_over(&sites.cluster[1], "east").expect_code(0);
     assert_eq!([pop(&mut west), pop(&mut west)], ["b", "c"]);
     east.send("BLPOP jobs 0\n").unwrap();
     sites.cluster[0].thaw();

@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use super::HOMES;
 use super::blocking::{await_blocked, begin};
 use crate::redis::sites::{home_first, two_sites_with};
 use crate::support::redis::{self, Client};
 use crate::support::{Cluster, Replica, TIMEOUT, eventually, timeouts, until};
 
-const ROLES: &[(&str, &str)] = &[("redis-db", "1=cache,2=queue:east,3=queue:west")];
+pub(super) const ROLES: &[(&str, &str)] = &[("redis-db", "1=cache,2=queue:east,3=queue:west")];
 
 /// Sends inline commands in database 2, and expects these replies and then the connection's end.
 #[track_caller]
-fn expect_close(node: &Replica, commands: &str, owed: &[&str]) {
+pub(super) fn expect_close(node: &Replica, commands: &str, owed: &[&str]) {
     let mut client = begin(node, commands);
     for reply in owed {
         client.expect_next(reply);
@@ -20,14 +19,14 @@ fn expect_close(node: &Replica, commands: &str, owed: &[&str]) {
     assert!(client.gets_closed(), "{commands}");
 }
 
-fn await_warning(node: &Replica, warning: &str) {
+pub(super) fn await_warning(node: &Replica, warning: &str) {
     eventually(TIMEOUT, warning, || {
         let output = node.cli(&["status"]);
         output.stdout.contains(warning).ok_or(output)
     });
 }
 
-fn take_over(node: &Replica, site: &str) -> crate::support::process::Finished {
+pub(super) fn take_over(node: &Replica, site: &str) -> crate::support::process::Finished {
     node.cli(&["take-over", site, "--yes"])
 }
 
@@ -267,7 +266,7 @@ fn a_returning_site_repeats_no_count_and_no_removal_of_a_take_over() {
 
 #[test]
 fn a_peer_without_the_role_gets_a_warning_and_prevents_a_take_over() {
-    let nodes = [ROLES, HOMES].map(|it| redis::site_node("west", it));
+    let nodes = [ROLES, &[]].map(|it| redis::site_node("west", it));
     let cluster = redis::site_of(nodes);
     await_warning(
         &cluster[0],

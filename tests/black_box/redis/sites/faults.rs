@@ -204,6 +204,10 @@ fn a_site_that_starts_before_its_link_hands_out_no_global_item_again() {
     let mut west = Client::of(&cluster[2]);
     west.expect_all(&[("SET global:item a", "OK"), ("WAIT 2 0", "2")]);
     (0..2).for_each(|it| cluster[it].stop());
+    eventually(TIMEOUT, "west takes over", || {
+        let output = cluster[2].cli(&["take-over", "east", "--yes"]);
+        (output.code == Some(0)).ok_or(output)
+    });
     expect_decision(&mut west, "GETDEL global:item", "a");
     cluster[2].freeze();
     (0..2).for_each(|it| cluster[it].restart());

@@ -4,6 +4,9 @@
 //! [`Workload`], while the `director` carries out the `events` of the plan. A region is judged
 //! unless an event meets it without the protection that the promise requires.
 //!
+//! With *shared keys*, a region's workload has only keys that it serves for all regions: its queue,
+//! and in the first region the global keys. The clients of both regions then run both workloads.
+//!
 //! In every region, service must resume after each event, planned events give no INDOUBT, and all
 //! nodes agree in the end. A judged region must also serve during a long failure.
 
@@ -22,7 +25,7 @@ use tokio::time::{Instant, timeout};
 use self::director::{Director, EventRecord};
 pub use self::events::{Event, EventKind};
 use super::operator::Pace;
-use super::{Deployment, Layout, RedisConnection, queues, sleep_ms};
+use super::{Deployment, GLOBAL_PREFIX, Layout, RedisConnection, queues, sleep_ms};
 use crate::clock::{elapsed_ms, in_virtual_time};
 use crate::linearizability::{Outcome, Request, Workload};
 use crate::plan::Durability;
@@ -43,6 +46,8 @@ pub struct LinearizablePlan {
     pub layout: Layout,
     /// True if some transactions and scripts last up to 2 s.
     pub has_long_spans: bool,
+    /// True if the clients of two regions share global keys and queues.
+    pub shares_keys: bool,
     /// The cluster recovers from each of these before the next one.
     pub events: Vec<Event>,
 }
@@ -50,13 +55,30 @@ pub struct LinearizablePlan {
 impl LinearizablePlan {
     /// Draws a cluster, and one to three events.
     pub fn from_seed(seed: u64) -> Self {
+        Self::draw(seed, false)
+    }
+
+    /// Like [`LinearizablePlan::from_seed`], for two regions that share global keys and queues.
+    pub fn with_shared_keys(seed: u64) -> Self {
+        Self::draw(seed, true)
+    }
+
+    fn draw(seed: u64, shares_keys: bool) -> Self {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed ^ 0x11EA);
-        let layout = draw_layout(rng);
+        let layout = loop {
+            let layout = draw_layout(rng);
+            if !shares_keys || layout.sites.len() == 2 {
+                break layout;
+            }
+        };
         let count = [1, 1, 2, 3][rng.random_range(0..4)];
         Self {
             seed,
             has_long_spans: rng.random_bool(0.25),
-            events: (0..count).map(|_| Event::draw(rng, &layout)).collect(),
+            events: (0..count)
+                .map(|_| Event::draw(rng, &layout, shares_keys))
+                .collect(),
+            shares_keys,
             layout,
         }
     }
@@ -106,7 +128,14 @@ impl<'a> Run<'a> {
             settings.replication.link_break_ms = link_break_ms;
         }
         deployment.nodes().for_each(|node| deployment.start(node));
-        let workloads = (0..plan.layout.sites.len()).map(|it| Workload::new(it, rng.random()));
+        let workloads = (0..plan.layout.sites.len()).map(|region| {
+            let workload = Workload::new(region, rng.random());
+            match region {
+                _ if !plan.shares_keys => workload,
+                0 => workload.shared(GLOBAL_PREFIX),
+                _ => workload.shared(&format!("queue{region}:")),
+            }
+        });
         Self {
             plan,
             deployment,
@@ -120,8 +149,12 @@ impl<'a> Run<'a> {
         elapsed_ms(self.started)
     }
 
-    fn workload_at(&self, node: usize) -> &RefCell<Workload> {
-        &self.workloads[self.deployment.site_of(node)]
+    /// Returns the workload of each client of `node`.
+    fn workloads_at(&self, node: usize) -> [&RefCell<Workload>; CLIENTS_PER_NODE] {
+        let own = self.deployment.site_of(node);
+        std::array::from_fn(|client| {
+            &self.workloads[if self.plan.shares_keys { client } else { own }]
+        })
     }
 
     async fn execute(
@@ -131,24 +164,26 @@ impl<'a> Run<'a> {
     ) -> Result<(), Violation> {
         director.await_full_rosters().await?;
         let nodes = self.deployment.nodes();
-        let clients = nodes.flat_map(|node| [node; CLIENTS_PER_NODE]);
-        let clients = clients.map(|node| self.work(node, rng.random()));
+        let clients = nodes.flat_map(|node| self.workloads_at(node).map(|it| (node, it)));
+        let clients = clients.map(|(node, workload)| self.work(node, workload, rng.random()));
         try_join(try_join_all(clients), director.perform_all()).await?;
         self.audit().await
     }
 
     /// Acts as one client of `node`.
-    async fn work(&self, node: usize, seed: u64) -> Result<(), Violation> {
+    async fn work(
+        &self,
+        node: usize,
+        workload: &RefCell<Workload>,
+        seed: u64,
+    ) -> Result<(), Violation> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut connection = None;
         while !self.pace.is_over() {
             connection = connection.or_else(|| self.deployment.connect(node));
             if let Some(open) = &mut connection {
-                let request = self
-                    .workload_at(node)
-                    .borrow_mut()
-                    .begin(node, self.now_ms());
-                if self.call(node, open, &request).await? == Outcome::NoReply {
+                let request = workload.borrow_mut().begin(node, self.now_ms());
+                if self.call(node, workload, open, &request).await? == Outcome::NoReply {
                     connection = None;
                 }
             }
@@ -161,6 +196,7 @@ impl<'a> Run<'a> {
     async fn call(
         &self,
         node: usize,
+        workload: &RefCell<Workload>,
         connection: &mut RedisConnection,
         request: &Request,
     ) -> Result<Outcome, Violation> {
@@ -171,8 +207,7 @@ impl<'a> Run<'a> {
         let now_ms = self.now_ms();
         log::debug!("{now_ms} ms: n{node} got `{pipeline}`: {replies:?}");
         let outcome = Outcome::of(replies.as_deref());
-        let mut workload = self.workload_at(node).borrow_mut();
-        workload.end(request, outcome.clone(), now_ms);
+        workload.borrow_mut().end(request, outcome.clone(), now_ms);
         Ok(outcome)
     }
 
@@ -194,9 +229,11 @@ impl<'a> Run<'a> {
             let refused = || self.violation("no service", &format!("n{node} takes no connection"));
             deployment.connect(node).ok_or_else(refused)
         };
-        let workload = self.workload_at(node);
+        let workload = &self.workloads[deployment.site_of(node)];
         let request = workload.borrow_mut().begin_read(group, node, self.now_ms());
-        let own = self.call(node, &mut connect(node)?, &request).await?;
+        let own = self
+            .call(node, workload, &mut connect(node)?, &request)
+            .await?;
         let other = (node + 1) % deployment.nodes().len();
         let regions = 0..self.workloads.len();
         let distant = regions.filter(|it| *it != deployment.site_of(node));

@@ -3,11 +3,11 @@
 //! A job may be lost only if a node crashed right after its push, or if a pop got no answer. A move
 //! without an answer loses none: its job must be in the destination. A job may be handed out again
 //! only if a node crashed right after its pop, or if both pops fall into one fault of their home. A
-//! cut is no such fault for the workers of the queue's own site, and a job that was drained from a
+//! cut is no such fault unless an operator takes a site over, and a job that was drained from a
 //! lost site never comes out again.
 //!
-//! Under the role `queue`, a cut is no such fault for any worker, unless an operator takes a site
-//! over. No command may then get an error, and only a fault may close a connection in its place.
+//! Under the role `queue`, no command may get an error, and only a fault may close a connection in
+//! its place.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -326,7 +326,7 @@ impl<'a> Queues<'a> {
         let mut faults = self.judge.faults_in(keyspace, first.spreading_ms());
         faults.retain(|fault| {
             // No site stands in by itself, so only a fault of the queue's own site counts.
-            if self.has_roles && !fault.is_taken_over && !fault.sites.contains(&first.queue.site) {
+            if !fault.is_taken_over && !fault.sites.contains(&first.queue.site) {
                 return false;
             }
             let is_drained =

@@ -89,6 +89,22 @@ impl Operation {
         self.commands.iter().any(|it| it.1.is_write())
     }
 
+    /// Returns the same commands as a *decision*, which only the region that serves their keys may
+    /// run. A script always is one.
+    #[must_use]
+    pub(super) fn into_decision(self) -> Self {
+        use Command::{Delete, Increment, Pop, SetIfAbsent};
+        let decides = |it: &(_, Command)| matches!(it.1, SetIfAbsent(_) | Delete | Increment | Pop);
+        if self.commands.iter().any(decides) {
+            self
+        } else {
+            Self {
+                form: Form::Script,
+                ..self
+            }
+        }
+    }
+
     /// Returns its commands, separated by `"; "`. Single spaces separate their arguments.
     pub(super) fn pipeline(&self, keys: &[String; 2]) -> String {
         match self.form {

@@ -102,6 +102,8 @@ pub struct Verdict {
 #[derive(Debug)]
 pub struct Workload {
     region: usize,
+    /// The prefix that assigns all keys to the region, if other regions use them too.
+    shared_prefix: Option<String>,
     rng: ChaCha8Rng,
     groups: Vec<(Kind, History)>,
     last_value: u64,
@@ -115,10 +117,21 @@ impl Workload {
     pub fn new(region: usize, seed: u64) -> Self {
         Self {
             region,
+            shared_prefix: None,
             rng: ChaCha8Rng::seed_from_u64(seed),
             groups: Vec::new(),
             last_value: 0,
             long_span_ms: None,
+        }
+    }
+
+    /// Makes this a workload for the clients of all regions. The nodes must assign `prefix` to the
+    /// region. Each operation is a decision, because any region may serve the others in a cut.
+    #[must_use]
+    pub fn shared(self, prefix: &str) -> Self {
+        Self {
+            shared_prefix: Some(prefix.to_owned()),
+            ..self
         }
     }
 
@@ -201,7 +214,9 @@ impl Workload {
             calls.len() < CALLS_MAX && pending.count() < PENDING_WRITES_MAX
         };
         latest.filter(has_room).unwrap_or_else(|| {
-            let name = format!("{}{}:{}", kind.prefix(), self.region, self.groups.len());
+            let shared = self.shared_prefix.as_deref().filter(|_| kind != Kind::List);
+            let prefix = format!("{}{}", shared.unwrap_or_default(), kind.prefix());
+            let name = format!("{prefix}{}:{}", self.region, self.groups.len());
             // A transaction over two shards is not atomic.
             let neighbour = neighbour_of(&name);
             self.groups.push((kind, History::new([name, neighbour])));
@@ -210,6 +225,10 @@ impl Workload {
     }
 
     fn record(&mut self, group: usize, node: usize, operation: Operation, now_ms: u64) -> Request {
+        let operation = match self.shared_prefix {
+            Some(_) => operation.into_decision(),
+            None => operation,
+        };
         let history = &mut self.groups[group].1;
         Request {
             pipeline: operation.pipeline(history.keys()),

@@ -3,7 +3,7 @@
 use super::node::{EAST_KEYS, Node, WEST_KEYS, WEST_QUEUE, address, report, roles, zone};
 use crate::core::redis::election::LAST_RESORT_MS;
 use crate::core::redis::home::{Place, TICK_MS};
-use crate::core::roles::KeyHome;
+use crate::core::roles::{KeyHome, KeyRoles};
 use crate::core::wire::relay::Takeover;
 
 /// Returns the places of a plain command and of a decision.
@@ -12,10 +12,11 @@ fn places(node: &Node, keys: KeyHome) -> [Place; 2] {
 }
 
 #[test]
-fn a_home_stands_in_for_another_site_only_while_that_is_out_of_reach() {
+fn a_home_stands_in_only_for_plain_commands_and_only_while_their_site_is_out_of_reach() {
+    let standing_in = [Place::Here, Place::OutOfReach];
     let mut node = Node::home();
     node.pass(LAST_RESORT_MS);
-    assert_eq!(places(&node, WEST_KEYS), [Place::Here; 2]);
+    assert_eq!(places(&node, WEST_KEYS), standing_in);
     node.link(3, report("west", None));
     assert_eq!(places(&node, WEST_KEYS), [Place::Wait; 2]);
     node.link(3, report("west", Some(1)));
@@ -24,7 +25,30 @@ fn a_home_stands_in_for_another_site_only_while_that_is_out_of_reach() {
     node.unlink(3);
     assert_eq!(places(&node, WEST_KEYS), [Place::Wait; 2]);
     node.pass(3 * TICK_MS);
-    assert_eq!(places(&node, WEST_KEYS), [Place::Here; 2]);
+    assert_eq!(places(&node, WEST_KEYS), standing_in);
+}
+
+#[test]
+fn a_take_over_lasts_until_its_site_has_a_home_or_no_keys() {
+    let taken_over = || {
+        let mut node = Node::home();
+        node.step(|homes, _| homes.take_over(&zone("west")).unwrap());
+        assert_eq!(places(&node, WEST_KEYS), [Place::Here; 2]);
+        node
+    };
+    let mut node = taken_over();
+    node.link(3, report("west", None));
+    assert_eq!(places(&node, WEST_QUEUE), [Place::Here; 2]);
+    node.link(3, report("west", Some(1)));
+    assert_eq!(places(&node, WEST_QUEUE), [Place::OtherSite(address(3)); 2]);
+    node.unlink(3);
+    node.pass(3 * TICK_MS);
+    assert_eq!(places(&node, WEST_QUEUE)[1], Place::OutOfReach);
+
+    let mut node = taken_over();
+    node.homes = node.homes.with_keys(&KeyRoles::default(), None);
+    node.pass(TICK_MS);
+    assert_eq!(node.homes.taken_over().count(), 0);
 }
 
 #[test]

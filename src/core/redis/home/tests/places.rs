@@ -28,13 +28,18 @@ fn assert_places(node: &Node, plain: [Place; 6], decisions: [Place; 6]) {
     assert_eq!([places(false), places(true)], [plain, decisions]);
 }
 
+/// Returns the places of decisions while west is out of reach.
+fn without_west(own: Place) -> [Place; 6] {
+    [own, own, own, OutOfReach, OutOfReach, OutOfReach]
+}
+
 #[test]
 fn a_home_places_commands_by_what_it_knows_of_the_other_site() {
     let mut node = Node::home();
     assert_places(&node, [Here; 6], [Here, Wait, Wait, Wait, Wait, Wait]);
 
     node.pass(LAST_RESORT_MS);
-    assert_places(&node, [Here; 6], [Here, Here, Here, Here, Here, OutOfReach]);
+    assert_places(&node, [Here; 6], without_west(Here));
 
     node.link(3, report("west", None));
     let without_home = [Here, Here, Here, Wait, Wait, Wait];
@@ -52,13 +57,13 @@ fn a_home_places_commands_by_what_it_knows_of_the_other_site() {
 }
 
 #[test]
-fn any_other_node_sends_all_commands_to_its_home_but_the_pops_of_a_lost_queue() {
+fn any_other_node_sends_all_commands_to_its_home_but_the_decisions_of_a_lost_site() {
     let mut node = Node::knowing(&[(2, "east"), (3, "west")]);
     node.pass(LAST_RESORT_MS + 200);
-    assert_places(&node, [Wait; 6], [Wait, Wait, Wait, Wait, Wait, OutOfReach]);
+    assert_places(&node, [Wait; 6], without_west(Wait));
     node.link(2, report("east", Some(1)));
     let home = Place::Home(address(2));
-    assert_places(&node, [home; 6], [home, home, home, home, home, OutOfReach]);
+    assert_places(&node, [home; 6], without_west(home));
     node.link(3, report("west", Some(1)));
     assert_places(&node, [home; 6], [home; 6]);
 }
@@ -69,7 +74,7 @@ fn no_decision_runs_on_the_keys_of_a_site_with_the_previous_release() {
     node.topology.versions.insert(address(3), PROTOCOL - 1);
     node.pass(LAST_RESORT_MS);
     let old = Place::OldPeer(address(3));
-    assert_places(&node, [Here; 6], [Here, Here, Here, old, old, OutOfReach]);
+    assert_places(&node, [Here; 6], [Here, Here, Here, old, old, old]);
 }
 
 #[test]

@@ -41,9 +41,9 @@ pub(super) struct EventRecord {
 impl EventRecord {
     /// True if the event puts `region` to the test.
     pub(super) fn hits(&self, region: usize) -> bool {
-        use EventKind::{Cut, LostRegion, Reshard, RollingRestart};
+        use EventKind::{Cut, LostRegion, RegionRestart, Reshard, RollingRestart};
         region == self.event.region
-            || [Cut, LostRegion, Reshard, RollingRestart].contains(&self.kind)
+            || [Cut, LostRegion, RegionRestart, Reshard, RollingRestart].contains(&self.kind)
     }
 }
 
@@ -159,6 +159,7 @@ impl<'a> Director<'a> {
                 self.reshard(record.peer, 2).await?;
             }
             EventKind::SlowDisk => self.slow_disk_down(record.node, lasts_ms).await,
+            EventKind::RegionRestart => self.restart_region(record.event).await?,
             _ => {
                 self.begin_failure(record).await;
                 self.pass(lasts_ms).await;
@@ -180,7 +181,8 @@ impl<'a> Director<'a> {
             | EventKind::Stop
             | EventKind::RollingRestart
             | EventKind::Reshard
-            | EventKind::SlowDisk => {}
+            | EventKind::SlowDisk
+            | EventKind::RegionRestart => {}
             EventKind::Crash => deployment.crash(node, self.rng.random()),
             EventKind::LostDisk => {
                 deployment.crash(node, self.rng.random());
@@ -253,6 +255,48 @@ impl<'a> Director<'a> {
             .await
     }
 
+    /// The region's last node passes its writes on, so even a take-over repeats no decision.
+    async fn restart_region(&mut self, event: Event) -> Result<(), Violation> {
+        let deployment = self.deployment;
+        let [lost, others] = [event.region, 1 - event.region].map(|it| deployment.nodes_of(it));
+        self.stop_all(&lost).await?;
+        self.pass(500).await;
+        if self.rng.random_bool(0.8) {
+            let node = others[self.rng.random_range(0..others.len())];
+            log::warn!("{} ms: n{node} takes over", self.run.now_ms());
+            let result = deployment.take_over(node, event.region).await;
+            result.map_err(|it| self.run.violation("no take-over", &it.to_string()))?;
+        }
+        self.pass(event.lasts_ms / 2).await;
+        if self.rng.random_bool(0.3) {
+            self.stop_all(&others).await?;
+            self.start_all(&others);
+            self.pass(event.lasts_ms / 2).await;
+        }
+        if self.rng.random_bool(0.7) {
+            deployment.separate(&lost, &others);
+        }
+        self.start_all(&lost);
+        self.pass(event.lasts_ms).await;
+        deployment.network.heal();
+        Ok(())
+    }
+
+    fn start_all(&self, nodes: &[usize]) {
+        log::warn!("{} ms: {nodes:?} start", self.run.now_ms());
+        for node in nodes {
+            self.deployment.start(*node);
+        }
+    }
+
+    async fn stop_all(&self, nodes: &[usize]) -> Result<(), Violation> {
+        for node in nodes {
+            log::warn!("{} ms: n{node} stops", self.run.now_ms());
+            (self.within_patience("stop", self.deployment.stop(*node))).await?;
+        }
+        Ok(())
+    }
+
     async fn reshard(&self, node: usize, shards: usize) -> Result<(), Violation> {
         let router = self
             .deployment
@@ -301,7 +345,8 @@ impl<'a> Director<'a> {
 
     /// Requires that each protected region has served during a long failure that has just ended.
     fn check_failover(&self, record: &EventRecord) -> Result<(), Violation> {
-        if record.event.lasts_ms < FAILOVER_MAX_MS || record.kind.is_planned() {
+        let is_failure = !record.kind.is_planned() && record.kind != EventKind::RegionRestart;
+        if record.event.lasts_ms < FAILOVER_MAX_MS || !is_failure {
             return Ok(());
         }
         for (region, workload) in self.run.workloads.iter().enumerate() {
@@ -335,9 +380,9 @@ impl<'a> Director<'a> {
     async fn await_service(&self) -> Result<(), Violation> {
         let since_ms = self.run.now_ms();
         let serves = |node| {
-            let workload = self.run.workload_at(node).borrow();
-            let mut calls = workload.calls();
-            calls.any(|it| it.node == node && it.is_acknowledged_after(since_ms))
+            let is_new = |it: &Call| it.node == node && it.is_acknowledged_after(since_ms);
+            let workloads = self.run.workloads_at(node);
+            workloads.iter().all(|it| it.borrow().calls().any(is_new))
         };
         self.until("service", async || self.deployment.nodes().all(serves))
             .await

@@ -46,10 +46,13 @@ pub enum EventKind {
     Cut,
     /// All nodes of the region lose power. Only the other region has the promise.
     LostRegion,
+    /// All nodes of the region stop as planned. The other region mostly takes it over, and may
+    /// restart too. The first region mostly returns before the network between the two.
+    RegionRestart,
 }
 
 impl EventKind {
-    /// All kinds.
+    /// All kinds that suit the keys of one region.
     pub const ALL: [Self; 19] = [
         Self::Calm,
         Self::Stop,
@@ -98,7 +101,11 @@ impl EventKind {
         let has_disks = layout.disks.is_some();
         match self {
             Self::Reshard => layout.shards.is_some(),
-            Self::LostDisk | Self::SlowDisk | Self::HungDisk | Self::FullDisk => has_disks,
+            Self::LostDisk
+            | Self::SlowDisk
+            | Self::HungDisk
+            | Self::FullDisk
+            | Self::RegionRestart => has_disks,
             Self::Cut => layout.sites.len() > 1,
             // Without disks, a shard that only the lost region owns would be empty for good.
             Self::LostRegion => layout.sites.len() > 1 && (has_disks || layout.shards.is_none()),
@@ -121,8 +128,12 @@ pub struct Event {
 }
 
 impl Event {
-    pub(super) fn draw(rng: &mut ChaCha8Rng, layout: &Layout) -> Self {
+    pub(super) fn draw(rng: &mut ChaCha8Rng, layout: &Layout, shares_keys: bool) -> Self {
         let mut kinds = EventKind::ALL.to_vec();
+        if shares_keys {
+            kinds.extend([EventKind::Cut; 3]);
+            kinds.extend([EventKind::RegionRestart; 9]);
+        }
         // Few layouts allow a reshard, and a freeze has the most ways to go wrong.
         kinds.extend([EventKind::Reshard, EventKind::Reshard, EventKind::Freeze]);
         kinds.retain(|it| it.is_possible_in(layout));

@@ -1,0 +1,48 @@
+//! Workers at a store that sessions have filled.
+
+use crate::support::redis::{self, Client, incompressible};
+use crate::support::{TIMEOUT, until};
+
+/// Saves new sessions until the store refuses one.
+fn fill(web: &mut Client, sessions: &mut impl Iterator<Item = usize>) {
+    let value = incompressible(1_000);
+    until(TIMEOUT, "the store is full", || {
+        let saves = sessions
+            .take(50)
+            .map(|it| format!("SETEX s{it} 900 {value}"));
+        let replies = web.pipeline(saves);
+        replies.iter().all(|it| it.code() == Some("OOM"))
+    });
+}
+
+#[test]
+fn a_worker_can_record_the_job_that_it_has_popped_but_nobody_can_push_one() {
+    for database in [2, 0] {
+        let settings = [
+            ("redis-db", "2=queue:east"),
+            ("store-max-bytes", "1000000"),
+            ("body-max-bytes", "100000"),
+        ];
+        let cluster = redis::site(2, &settings);
+        let mut web = Client::of(&cluster[0]);
+        let [mut popper, mut recorder] = [0, 1].map(|it| Client::of(&cluster[it]).select(database));
+        let job = incompressible(2_000);
+        popper.run_all((0..4).map(|_| format!("LPUSH celery {job}")));
+        let mut sessions = 0..;
+        for tag in 0..4 {
+            fill(&mut web, &mut sessions);
+            assert_eq!(popper.call("BRPOP celery 1").items().len(), 2);
+            fill(&mut web, &mut sessions);
+            recorder.expect_all(&[
+                ("MULTI", "OK"),
+                (&*format!("ZADD unacked_index 1 {tag}"), "QUEUED"),
+                (&*format!("HSET unacked {tag} {job}"), "QUEUED"),
+                ("EXEC", "[1 1]"),
+            ]);
+        }
+        let push = ["MULTI", "HSET job state queued", "LPUSH celery job", "EXEC"];
+        let refusal = recorder.pipeline(push).pop().unwrap();
+        assert!(refusal.to_string().contains("OOM"), "{refusal}");
+        recorder.expect("EXISTS job celery", "0");
+    }
+}
