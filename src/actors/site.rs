@@ -149,6 +149,8 @@ impl Site {
         queues.standing_in = self.terms.issued.values().flatten().cloned().collect();
         if self.stored != queues.takeovers {
             drop(self.store_takeovers());
+            // The status must show a take-over as soon as its command has returned.
+            self.update_gauges();
         }
         for (site, (receiver, message)) in messages {
             let frame = RelayFrame::Election(site, self.homes.own().run, message.into());
@@ -182,6 +184,10 @@ impl Site {
     fn tick(&mut self, ctx: &mut Ctx) {
         let random = self.random.next_u64();
         self.step(ctx, |site, now| site.homes.tick(now, random));
+        self.update_gauges();
+    }
+
+    fn update_gauges(&mut self) {
         let parts = &self.parts;
         (self.gauges).update(&parts.metrics, &self.homes, parts.scopes, parts.clock.now());
     }
@@ -317,11 +323,8 @@ impl Handler<Mail<TakeOver>> for Site {
 
     fn handle(&mut self, mail: Mail<TakeOver>, ctx: &mut Ctx) {
         let TakeOver { site: lost, reply } = mail.open();
-        let (result, stored) = self.step(ctx, |site, _| {
-            let result = site.homes.take_over(&lost);
-            let stored = result.is_ok().then(|| site.store_takeovers());
-            (result, OptionFuture::from(stored))
-        });
+        let result = self.step(ctx, |site, _| site.homes.take_over(&lost));
+        let stored = OptionFuture::from(result.is_ok().then(|| self.store_takeovers()));
         let answer = async move {
             let _ = timeout(STORING_TIME, stored).await;
             let _ = reply.send(result);

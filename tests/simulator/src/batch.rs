@@ -131,7 +131,7 @@ const HOME_EVENTS: [&str; 22] = [
     "reshard: site locks granted",
     "reshard: global locks granted",
     "cut: site locks granted",
-    "cut: excused second grant",
+    "cut: excused TRYAGAIN",
     "crash: excused INDOUBT",
     "pause: excused INDOUBT",
     "broken link: site locks granted",
