@@ -38,8 +38,8 @@ impl Order for TakeOverArgs {
         let lost = &self.site;
         format!(
             "The site of {node} will hand out the jobs and global locks of {lost}. If {lost} is \
-             only cut off, and its workers still run, each waiting job runs twice, and a lock can \
-             have two holders."
+             only cut off and its workers still run, or if it had itself taken over, jobs run \
+             twice, and a lock can have two holders."
         )
     }
 

@@ -158,6 +158,7 @@ impl Homes {
         };
         self.report.steady = &health.steady & &self.peers.site_nodes();
         self.report.has_long_span = health.is_in_long_span || health.is_cooling;
+        self.report.queues.has_data = health.has_data;
         self.health = health;
     }
 
@@ -245,6 +246,7 @@ impl Homes {
             _ => self.peers.old_node_of(site),
         };
         let is_barred = is_decision && self.is_out_of_reach(keys, now);
+        let server = self.server_of(site);
         match old_peer {
             _ if is_decision && let Some(peer) = self.dissenter(keys, site) => {
                 Place::Disputed(peer)
@@ -253,9 +255,12 @@ impl Homes {
             _ if is_barred && self.awaits_sites() => Place::Wait,
             _ if is_barred => Place::OutOfReach,
             _ if place != Place::Here => place,
-            _ if !self.serves(site) && self.peers.reaches(site, now) => {
+            _ if server != self.site() && self.peers.reaches(server, now) => {
                 // A site's last node serves until it exits, but too briefly to answer from afar.
-                let home = self.peers.home_of(site).filter(|it| self.peers.stays(*it));
+                let home = self
+                    .peers
+                    .home_of(server)
+                    .filter(|it| self.peers.stays(*it));
                 home.map_or(Place::Wait, Place::OtherSite)
             }
             _ if is_decision && self.may_have_rival(site) => Place::Wait,
@@ -285,10 +290,11 @@ impl Homes {
     /// Returns the home that serves the keys of `scope`, if this node knows one.
     pub fn home(&self, scope: Scope) -> Option<Address> {
         let site = match scope {
-            Scope::Site => self.site(),
-            Scope::Global => self.site_of(KeyHome::Global)?,
+            Scope::Site => return self.home_of(self.site()),
+            Scope::Global => self.server_of(self.site_of(KeyHome::Global)?),
         };
-        self.home_of(if self.serves(site) { self.site() } else { site })
+        let is_waiting = site == self.site() && !self.report.queues.unheard.is_empty();
+        self.home_of(site).filter(|_| !is_waiting)
     }
 
     /// Returns for how long this node has been without a home. Before its first home, the time

@@ -24,7 +24,7 @@ pub struct ReplicaHealth {
     pub is_serving: bool,
     /// True once the node has fetched the writes that its peers had at its start.
     pub has_caught_up: bool,
-    /// False until the node has applied any write, in this run or an earlier one.
+    /// False until the node has applied a write to one of its slots, in this run or an earlier one.
     pub has_data: bool,
     /// The members to which the node has a steady link.
     pub steady: BTreeSet<Address>,

@@ -1,6 +1,6 @@
 //! The west of 2 + 2 nodes loses the east, which serves the global keys.
 
-use super::{Sites, layout, sleep_ms};
+use super::{Sites, layout, sharded, sleep_ms};
 use crate::cluster::run;
 
 const EAST: [usize; 2] = [0, 1];
@@ -66,6 +66,23 @@ fn a_site_that_starts_before_its_link_repeats_no_number() {
         assert_eq!(sites.call(0, "INCR global:n").await, "3");
         assert_eq!(sites.call(3, "INCR global:n").await, "4");
     });
+}
+
+/// The new home may be the owner of the other shard, which has never had a write.
+#[test]
+fn a_site_also_waits_if_only_one_of_its_shards_has_data() {
+    for owner in EAST {
+        run(async move {
+            let sites = Sites::settled(sharded(&[2, 2])).await;
+            let mut keys = (0..100).map(|it| format!("global:n{it}"));
+            let key = keys.find(|it| sites.owns(owner, it)).unwrap();
+            let increment = format!("INCR {key}");
+            assert_eq!(sites.call(0, &increment).await, "1");
+            sites.stop_all(EAST).await;
+            sites.start_in_a_cut(EAST).await;
+            assert_eq!(sites.code(0, &increment).await, "-TRYAGAIN");
+        });
+    }
 }
 
 #[test]

@@ -77,17 +77,25 @@ impl Homes {
         }
     }
 
-    /// True if this node's site is `site`, or has taken it over.
-    pub(super) fn serves(&self, site: &Zone) -> bool {
-        site == self.site() || self.taken_over().any(|it| it == site)
+    /// Returns the site that serves the keys of `site` at present: the one that has taken it over,
+    /// or else `site` itself.
+    pub(super) fn server_of<'h>(&'h self, site: &'h Zone) -> &'h Zone {
+        if site == self.site() || self.taken_over().any(|it| it == site) {
+            self.site()
+        } else if self.peers.has_link_to(site) {
+            site
+        } else {
+            self.first_other_takeover(site).map_or(site, |it| it.1)
+        }
     }
 
     /// True if no decision may run on `keys`, because an unreachable site serves them, or may have
     /// taken them over.
     pub fn is_out_of_reach(&self, keys: KeyHome, now: Millis) -> bool {
         let is_unreachable = |site| !self.peers.reaches(site, now);
-        match self.site_of(keys).filter(|_| keys != KeyHome::Site) {
-            Some(site) if self.serves(site) => {
+        let site = self.site_of(keys).filter(|_| keys != KeyHome::Site);
+        match site.map(|it| self.server_of(it)) {
+            Some(site) if site == self.site() => {
                 self.report.queues.unheard.iter().any(is_unreachable)
             }
             Some(site) => is_unreachable(site),
@@ -97,8 +105,13 @@ impl Homes {
 
     /// Iterates over the other sites whose keys refuse decisions. A site may appear more than once.
     pub fn sites_out_of_reach(&self, now: Millis) -> impl Iterator<Item = &Zone> {
-        let sites = self.report.queues.served.iter().map(|it| &it.0);
-        let lost = sites.filter(move |it| !self.serves(it) && !self.peers.reaches(it, now));
+        let sites = self
+            .report
+            .queues
+            .served
+            .iter()
+            .map(|it| self.server_of(&it.0));
+        let lost = sites.filter(move |it| *it != self.site() && !self.peers.reaches(it, now));
         lost.filter(|_| !self.awaits_sites())
     }
 
@@ -178,7 +191,7 @@ impl Homes {
     }
 
     /// Returns the earliest take-over of `lost` by another reachable site, and that site's name.
-    pub(super) fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
+    fn first_other_takeover(&self, lost: &Zone) -> Option<(Takeover, &Zone)> {
         let reports = self.peers.linked().map(|it| it.1);
         reports
             .filter_map(|it| Some((*it.queues.takeovers.get(lost)?, &it.member.site)))

@@ -32,7 +32,13 @@ pub enum ResumptionRefusal {
 impl Homes {
     /// Begins the wait for all other sites. A site without data has no decision to repeat.
     pub(super) fn begin_return(&mut self) {
-        if self.health.has_data {
+        // With shards, a node without a report may have the site's only data.
+        let is_sharded = (self.peers.topology.as_ref()).is_some_and(|it| it.map.is_sharded());
+        let has_data = |node| {
+            self.report_of(node)
+                .map_or(is_sharded, |it| it.queues.has_data)
+        };
+        if self.peers.site_nodes().into_iter().any(has_data) {
             let sites = self.peers.outsiders().map(|it| it.1.clone());
             self.report.queues.unheard.extend(sites);
         }
@@ -110,12 +116,12 @@ impl Homes {
                 .any(|it| it.member.site != *self.site() && it.queues.standing_in.contains(site))
     }
 
-    /// True if this site serves some keys for all, and has waited for long to hear another site.
+    /// True if this site serves some keys for all, and its home waits to hear another site.
     pub fn is_waiting(&self) -> bool {
         let queues = &self.report.queues;
-        !self.awaits_sites()
+        self.home_of(self.site()).is_some()
             && !queues.unheard.is_empty()
-            && queues.served.iter().any(|it| self.serves(&it.0))
+            && (queues.served.iter()).any(|it| self.server_of(&it.0) == self.site())
     }
 
     /// True if this site need not wait for `site` any longer. A site of the previous release sends
@@ -124,8 +130,7 @@ impl Homes {
         let home = self.peers.home_of(site).and_then(|it| self.report_of(it));
         home.is_some_and(|it| !it.queues.standing_in.contains(self.site()))
             || self.peers.old_node_of(site).is_some() && self.health.has_caught_up
-            || self.serves(site)
-            || self.first_other_takeover(site).is_some()
+            || self.server_of(site) != site
             || self.peers.outsiders().all(|it| it.1 != site)
     }
 

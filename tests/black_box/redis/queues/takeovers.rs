@@ -29,7 +29,7 @@ fn lose_east(cluster: &mut Cluster) {
     begin(&cluster[1], "BLPOP jobs 0").expect_next("[jobs a]");
 }
 
-/// Waits for the first moment at which a region that has no peer in reach could hand out a job.
+/// Like `await_warning`, for a node that may first wait 10 s for its peers.
 fn await_report(cluster: &Cluster, node: usize, text: &str) {
     eventually(3 * TIMEOUT, text, || {
         let output = cluster[node].cli(&["status"]);

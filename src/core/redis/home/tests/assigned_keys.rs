@@ -52,6 +52,24 @@ fn a_take_over_lasts_until_its_site_has_a_home_or_no_keys() {
 }
 
 #[test]
+fn a_third_site_sends_the_commands_of_a_lost_site_to_the_one_that_has_taken_it_over() {
+    let mut node = Node::home();
+    node.topology.sites.insert(address(2), zone("north"));
+    node.pass(LAST_RESORT_MS);
+    let mut north = report("north", Some(1));
+    node.link(2, north.clone());
+    assert_eq!(places(&node, WEST_QUEUE)[1], Place::OutOfReach);
+    let takeover = Takeover {
+        began_ms: 5,
+        has_ended: false,
+    };
+    north.queues.takeovers.insert(zone("west"), takeover);
+    node.link(2, north);
+    assert_eq!(places(&node, WEST_QUEUE), [Place::OtherSite(address(2)); 2]);
+    assert_eq!(node.homes.sites_out_of_reach(node.now).count(), 0);
+}
+
+#[test]
 fn no_decision_runs_while_a_linked_peer_gives_its_keys_to_another_site() {
     let disputed = [Place::Here, Place::Disputed(address(3))];
     for (site, prefix, expected) in [

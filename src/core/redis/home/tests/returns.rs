@@ -110,8 +110,9 @@ fn a_node_keeps_the_wait_of_its_home_for_the_successor() {
     let mut home = report("east", Some(1));
     home.queues.unheard.insert(zone("west"));
     node.link(2, home);
-    node.unlink(2);
     assert!(node.homes.is_waiting());
+    node.unlink(2);
+    assert_eq!(node.homes.report.queues.unheard, [zone("west")].into());
     node.link(2, report("east", Some(2)));
     assert!(!node.homes.is_waiting());
 }
