@@ -118,7 +118,8 @@ impl HomeTerm {
         self.advance(&mut state);
     }
 
-    /// Ends the term. All waiting and later replies are in doubt.
+    /// Ends the term. All waiting and later replies are in doubt, unless the home was alone. Its
+    /// running commands are then as valid as those that it has just answered.
     pub(crate) fn end(&self) {
         self.lease_until.store(0, Ordering::SeqCst);
         let mut state = self.state.lock();
@@ -181,10 +182,11 @@ impl HomeTerm {
     ) -> Result<(), InDoubt> {
         let confirmed = {
             let mut state = self.state.lock();
-            if state.has_ended {
-                return Err(InDoubt);
-            }
             let writes = writes(&mut state.confirmations)?;
+            if state.has_ended {
+                let confirmations = &state.confirmations;
+                return (confirmations.is_alone() && confirmations.covers(&writes)).ok_or(InDoubt);
+            }
             self.changed.notify_one();
             if self.has_lease() && state.confirmations.covers(&writes) {
                 return Ok(());

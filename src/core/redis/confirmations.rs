@@ -210,6 +210,11 @@ impl Confirmations {
         })
     }
 
+    /// True if the home is the only member of either roster, and so has needed nobody's consent.
+    pub fn is_alone(&self) -> bool {
+        self.facts.members.iter().eq([&self.own])
+    }
+
     /// Returns the requests to send now, to the peers that have none in flight.
     pub fn next_requests(&mut self, now: Millis) -> Vec<(Address, CopyRequest)> {
         let mut requests = Vec::new();

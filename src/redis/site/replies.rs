@@ -3,7 +3,8 @@
 //! Invariant: a reply leaves only if the home has had its lease since the command ran, and the
 //! roster's owners have the site's writes that the reply shows. Any other reply is replaced: a
 //! write's by `INDOUBT`, and a read's by the result of repeating the read. A read behind a held
-//! write of its pipeline is not repeated, and gets `TRYAGAIN`.
+//! write of its pipeline is not repeated, and gets `TRYAGAIN`. A home that is alone on its roster
+//! grants its own lease, which covers its running commands even if it gives way to another.
 
 use std::sync::Arc;
 

@@ -120,7 +120,7 @@ fn an_endless_command_holds_a_handover_for_a_limited_time() {
 }
 
 #[test]
-fn a_long_span_holds_a_handover_until_its_end() {
+fn a_long_span_holds_a_handover_until_the_peers_have_had_time_to_confirm_it() {
     in_virtual_time(async {
         let (rig, peer) = Rig::home().await;
         let _running = rig.admit().unwrap();
@@ -129,6 +129,10 @@ fn a_long_span_holds_a_handover_until_its_end() {
         pass(HANDOVER_MS + 900).await;
         assert!(!peer.is_invited());
         rig.health.borrow_mut().is_in_long_span = false;
+        rig.health.borrow_mut().is_cooling = true;
+        pass(900).await;
+        assert!(!peer.is_invited());
+        rig.health.borrow_mut().is_cooling = false;
         pass(200).await;
         assert!(peer.is_invited());
     });

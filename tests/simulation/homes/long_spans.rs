@@ -147,6 +147,27 @@ async fn hang_disk_before_a_long_group(delay_ms: u64) -> bool {
 }
 
 #[test]
+fn of_two_lone_homes_that_meet_each_answers_its_running_command() {
+    for node in [0, 1] {
+        run(async move {
+            let site = Sites::settled(layout(&[2])).await;
+            site.isolate(1);
+            sleep_ms(4_000).await;
+            assert_eq!(site.site_homes(), [0, 1]);
+            let heal = async {
+                site.work.reach(GROUP, 0).await;
+                site.network.heal();
+            };
+            let transaction = long_transaction("lock", 4_500);
+            let (replies, ()) = join!(site.call(node, &transaction), heal);
+            assert_committed(&replies);
+            site.settle().await;
+            assert_eq!(site.call(1 - node, "GET lock").await, "last");
+        });
+    }
+}
+
+#[test]
 fn a_forwarded_write_at_the_beginning_of_a_long_span_counts_once() {
     for disks in [None, Some(Durability::Interval), Some(Durability::Always)] {
         run(async move {

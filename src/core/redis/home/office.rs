@@ -15,7 +15,7 @@ use crate::core::wire::election::{RosterRecord, Term, Voter};
 use crate::core::wire::relay::Condition;
 
 /// Before a home hands over, it waits up to this long for its running commands and their replies,
-/// and beyond that for the end of a long span.
+/// and beyond that until its peers have had time to apply and confirm a long span.
 const HANDOVER_MS: Millis = 4_000;
 
 /// The reason why a node was not made its site's home. Nothing was changed.
@@ -72,7 +72,7 @@ impl Homes {
     /// Hands over if this home should, and if its commands have ended (`is_idle`) or are overdue.
     pub fn hand_over_if_due(&mut self, is_idle: bool, now: Millis) {
         if let Some(Stage::Draining(since)) = self.office.as_ref().map(|it| it.stage)
-            && (is_idle || now >= since + HANDOVER_MS && !self.health.is_in_long_span)
+            && (is_idle || now >= since + HANDOVER_MS && !self.report.has_long_span)
             && let Some(heir) = self.heir()
         {
             let site = self.site().clone();
