@@ -2,7 +2,6 @@
 
 use super::queues::two_sites;
 use crate::support::redis::{self, Client, incompressible};
-use crate::support::{TIMEOUT, until};
 
 const WORD: (&str, &str) = ("redis-global-word", "global");
 
@@ -54,12 +53,11 @@ fn a_full_store_evicts_no_global_key() {
         let locks = (0..20).map(|it| format!("SET global:{it} holder NX EX 900"));
         client.run_all(locks.clone());
         let value = incompressible(2_000);
-        let mut pages = 0..;
-        until(TIMEOUT, "the cache has been replaced many times", || {
-            let fills = pages.by_ref().take(100);
-            client.run_all(fills.map(|it| format!("SET page:{it} {value} EX 900")));
-            pages.start >= 8_000
-        });
+        // These pages replace the whole cache many times.
+        for first in (0..8_000).step_by(100) {
+            let pages = first..first + 100;
+            client.run_all(pages.map(|it| format!("SET page:{it} {value} EX 900")));
+        }
         client.expect("EXISTS page:0", "0");
         locks.for_each(|it| client.expect(&it, "nil"));
     }

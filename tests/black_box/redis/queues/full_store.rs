@@ -1,18 +1,18 @@
 //! Workers at a store that sessions have filled.
 
 use crate::support::redis::{self, Client, incompressible};
-use crate::support::{TIMEOUT, until};
 
 /// Saves new sessions until the store refuses one.
 fn fill(web: &mut Client, sessions: &mut impl Iterator<Item = usize>) {
     let value = incompressible(1_000);
-    until(TIMEOUT, "the store is full", || {
+    let is_full = (0..1_000).any(|_| {
         let saves = sessions
             .take(50)
             .map(|it| format!("SETEX s{it} 900 {value}"));
         let replies = web.pipeline(saves);
         replies.iter().all(|it| it.code() == Some("OOM"))
     });
+    assert!(is_full);
 }
 
 #[test]
