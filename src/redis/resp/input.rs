@@ -4,6 +4,8 @@
 //! One read and a few small requests need no reservation, so small commands work while the budget
 //! is used up. A larger request then waits for memory, and its connection reads nothing meanwhile.
 
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard};
@@ -25,14 +27,19 @@ const RELAYED_WEIGHT: usize = 256 << 10;
 /// The largest input buffer that an idle connection keeps.
 const KEPT_BYTES: usize = 2 << 10;
 
-/// A request that finds no memory for this long is refused.
+/// A request that finds no memory is refused once no other large request has advanced for this long.
 const ROOM_WAIT: Duration = Duration::from_secs(3);
+
+/// A request waits at most this many times [`ROOM_WAIT`], even if others advance.
+const ROOM_WAITS_MAX: usize = 10;
 
 /// A lock that lets one request at a time exceed the memory budget. This prevents a deadlock in
 /// which partly received requests fill the budget, and all wait for each other.
 #[derive(Debug)]
 pub(crate) struct Overdraft {
     turn: Mutex<()>,
+    /// The number of requests that have got the lock so far.
+    turns: AtomicUsize,
     weight_max: usize,
 }
 
@@ -40,8 +47,27 @@ impl Overdraft {
     pub(crate) fn new(weight_max: usize) -> Self {
         Self {
             turn: Mutex::new(()),
+            turns: AtomicUsize::new(0),
             weight_max,
         }
+    }
+
+    /// Waits for the lock as long as it changes hands, or the requests within `budget` come and go.
+    /// Its holder may be waiting among those, for example for evictions.
+    async fn take_turn(&self, budget: &BodyBudget) -> Option<MutexGuard<'_, ()>> {
+        let mut lock = pin!(self.turn.lock());
+        let progress = || (self.turns.load(Ordering::Relaxed), budget.used());
+        for _ in 0..ROOM_WAITS_MAX {
+            let before = progress();
+            if let Ok(turn) = timeout(ROOM_WAIT, &mut lock).await {
+                self.turns.fetch_add(1, Ordering::Relaxed);
+                return Some(turn);
+            }
+            if progress() == before {
+                break;
+            }
+        }
+        None
     }
 }
 
@@ -59,6 +85,7 @@ pub(crate) struct Input<'a> {
     ready: Vec<Parsed>,
 
     parsed_room: Reservation<'a>,
+    budget: &'a BodyBudget,
     overdraft: &'a Overdraft,
     overdraft_turn: Option<MutexGuard<'a, ()>>,
     /// True if the parsed requests exceed the memory budget, and must [wait for
@@ -78,6 +105,7 @@ impl<'a> Input<'a> {
             ready: Vec::new(),
 
             parsed_room: budget.reservation(),
+            budget,
             overdraft,
             overdraft_turn: None,
             lacks_room: false,
@@ -112,7 +140,7 @@ impl<'a> Input<'a> {
     /// Waits for permission to exceed the budget (the [`Overdraft`]), and refuses the last request
     /// if the wait takes too long.
     pub(crate) async fn await_room(&mut self) {
-        self.overdraft_turn = timeout(ROOM_WAIT, self.overdraft.turn.lock()).await.ok();
+        self.overdraft_turn = self.overdraft.take_turn(self.budget).await;
         self.reserve_parsed(self.ready_weight());
         if self.lacks_room {
             self.refuse_last();
@@ -221,5 +249,39 @@ impl<'a> Input<'a> {
             self.received.shrink_to(KEPT_BYTES);
             self.received_room.shrink(self.received.len());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// Returns how many of 40 requests get their turn, if each keeps it for `time`. Meanwhile,
+    /// other requests take `bytes` more of the budget in each half of that time.
+    async fn served(time: Duration, bytes: usize) -> usize {
+        let budget = BodyBudget::with_limit(1_000);
+        let others = budget.reservation();
+        let overdraft = Overdraft::new(0);
+        let request = async || {
+            let _turn = overdraft.take_turn(&budget).await?;
+            for _ in 0..2 {
+                sleep(time / 2).await;
+                others.grow(bytes).unwrap();
+            }
+            Some(())
+        };
+        let results = join_all((0..40).map(|_| request())).await;
+        results.iter().flatten().count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_wait_while_their_queue_advances_but_not_for_ever() {
+        assert_eq!(served(Duration::from_millis(500), 0).await, 40);
+        assert_eq!(served(Duration::from_millis(2_200), 0).await, 14);
+        assert_eq!(served(Duration::from_secs(4), 0).await, 1);
+        assert_eq!(served(Duration::from_secs(4), 1).await, 8);
     }
 }
