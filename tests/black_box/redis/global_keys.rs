@@ -1,7 +1,8 @@
-//! Which keys are global, and that none of them is evicted.
+//! Which keys are global, which region serves them, and that none of them is evicted.
 
 use super::queues::two_sites;
 use crate::support::redis::{self, Client, incompressible};
+use crate::support::{Cluster, timeouts};
 
 const WORD: (&str, &str) = ("redis-global-word", "global");
 
@@ -33,6 +34,34 @@ fn a_key_with_the_word_as_any_part_goes_to_the_global_region_unless_it_is_in_a_q
             east.expect(&lock, "nil");
         }
     }
+}
+
+#[test]
+fn the_global_keys_stay_in_their_region_if_their_home_restarts_or_fails() {
+    timeouts::detect_silence();
+    let settings = [WORD, ("redis-global-site", "east")];
+    let nodes = ["west", "east", "east"].map(|it| redis::site_node(it, &settings));
+    let mut cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    let first = redis::await_home_among(&cluster, &[0, 1, 2], "global");
+    assert_ne!(first, 0);
+    Client::of(&cluster[first]).expect("SET global:lock a NX", "OK");
+    let second = 3 - first;
+    redis::await_voters(&cluster[first], 3);
+    cluster[first].stop();
+    cluster[first].rejoin();
+    cluster[first].await_ready();
+    assert_eq!(
+        redis::await_home_among(&cluster, &[0, 1, 2], "global"),
+        second
+    );
+    redis::await_voters(&cluster[second], 3);
+    cluster[second].kill();
+    assert_eq!(
+        redis::await_home_among(&cluster, &[0, first], "global"),
+        first
+    );
+    Client::of(&cluster[0]).expect("SET global:lock b NX", "nil");
 }
 
 #[test]
