@@ -1,5 +1,6 @@
-//! The small files beside the log: `members` and `take-overs`. Each has the XXH3-64 hash of the rest
-//! of the file (little-endian), and then one value in postcard format. Release 0.7.0 ignores them.
+//! The small files beside the log: `members` and `take-overs`. Each has the XXH3-64 hash of the
+//! rest of the file (little-endian), and then one value in postcard format. Release 0.7.0 ignores
+//! them.
 
 use std::marker::PhantomData;
 use std::path::Path;

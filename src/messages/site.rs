@@ -56,7 +56,7 @@ pub struct TakeOver {
 /// not heard all other sites since it was down.
 #[derive(Debug)]
 pub struct Resume {
-    /// Receives the sites that were unheard. The published `SiteView` shows when the wait has ended.
+    /// Receives the sites that were unheard. The published `SiteView` shows the end of the wait.
     pub reply: Reply<Result<BTreeSet<Zone>, ResumptionRefusal>>,
 }
 

@@ -1,5 +1,5 @@
-//! `/redis`: the activity of this node's Redis port, and the operator's steps after a loss. A *site*
-//! is a group of nodes, such as a region.
+//! `/redis`: the activity of this node's Redis port, and the operator's steps after a loss. A
+//! *site* is a group of nodes, such as a region.
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;

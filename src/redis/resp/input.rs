@@ -27,7 +27,7 @@ const RELAYED_WEIGHT: usize = 256 << 10;
 /// The largest input buffer that an idle connection keeps.
 const KEPT_BYTES: usize = 2 << 10;
 
-/// A request that finds no memory is refused once no other large request has advanced for this long.
+/// A request that waits for memory is refused once no other has advanced for this long.
 const ROOM_WAIT: Duration = Duration::from_secs(3);
 
 /// A request waits at most this many times [`ROOM_WAIT`], even if others advance.

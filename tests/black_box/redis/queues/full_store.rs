@@ -2,7 +2,7 @@
 
 use crate::support::redis::{self, Client, incompressible};
 
-/// Saves new sessions until the store refuses one.
+/// Saves new sessions until the store refuses a whole pipeline of them.
 fn fill(web: &mut Client, sessions: &mut impl Iterator<Item = usize>) {
     let value = incompressible(1_000);
     let is_full = (0..1_000).any(|_| {
