@@ -39,7 +39,8 @@ COPY LICENSE-MIT LICENSE-APACHE /usr/share/doc/causet/
 USER 999:999
 # Flags without a command start one replica, which runs alone unless SOCKET_ADDRESS or VIEW is set.
 ENV CAUSET_ALONE_AT=127.0.0.1:8090
-# With CAUSET_REDIS_PORT=6379, publish that port too.
+# With CAUSET_REDIS_PORT=6379, publish that port too. It needs CAUSET_DATA_DIR, and either tokens or
+# CAUSET_LISTEN=all.
 EXPOSE 8090/tcp
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=3 CMD ["/usr/local/bin/causet", "health"]
 ENTRYPOINT ["/usr/local/bin/causet"]

@@ -22,6 +22,7 @@ services:
       SOCKET_ADDRESS: alice:8090
       VIEW: &view alice:8090,bob:8090,carol:8090
       CAUSET_DATA_DIR: &data /data
+      CAUSET_LISTEN: all
       CAUSET_EVICT: &evict ${CAUSET_EVICT:-}
       CAUSET_REDIS_PORT: &redis-port ${CAUSET_REDIS_PORT:-}
       CAUSET_REDIS_SITE: &redis-site ${CAUSET_REDIS_SITE:-}
@@ -36,6 +37,7 @@ services:
       SOCKET_ADDRESS: bob:8090
       VIEW: *view
       CAUSET_DATA_DIR: *data
+      CAUSET_LISTEN: all
       CAUSET_EVICT: *evict
       CAUSET_REDIS_PORT: *redis-port
       CAUSET_REDIS_SITE: *redis-site
@@ -50,6 +52,7 @@ services:
       SOCKET_ADDRESS: carol:8090
       VIEW: *view
       CAUSET_DATA_DIR: *data
+      CAUSET_LISTEN: all
       CAUSET_EVICT: *evict
       CAUSET_REDIS_PORT: *redis-port
       CAUSET_REDIS_SITE: *redis-site

@@ -34,6 +34,7 @@ nav:
       - docs/guarantees.md
   - Redis:
       - docs/guides/redis-production.md
+      - docs/guides/grow.md
       - docs/guides/frameworks.md
       - docs/guides/failures.md
       - docs/guides/move-from-redis.md

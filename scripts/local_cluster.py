@@ -135,12 +135,18 @@ class Client:
         self.connection.close()
 
 
+def takes_no_directory(program):
+    """Releases before 0.8.0, which benchmarks compare with, take `none` for the name of a directory."""
+    return b"`none` keeps" in b" ".join(subprocess.check_output([str(program), "replica", "--help"]).split())
+
+
 class Replica:
     """One replica process and how to start it again."""
 
     def __init__(self, program, address, view, directory, shards=None, sync=None):
         """With `sync` it keeps what it has in a directory of its own, which goes with the cluster."""
         self.address = address
+        self.program = program
         self.command = [str(program), "replica"]
         self.environment = dict(os.environ, SOCKET_ADDRESS=address, VIEW=",".join(view))
         self.environment.pop("SHARD_COUNT", None)
@@ -153,6 +159,8 @@ class Replica:
         self.process = None
 
     def start(self):
+        if "CAUSET_REDIS_PORT" in self.environment and takes_no_directory(self.program):
+            self.environment.setdefault("CAUSET_DATA_DIR", "none")
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
                 self.command,

@@ -44,6 +44,7 @@ pub mod redis;
 pub mod security;
 pub mod server;
 pub mod service;
+mod spelling;
 mod status;
 mod terminal;
 pub mod time;

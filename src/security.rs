@@ -86,7 +86,7 @@ impl Security {
         });
         let tokens = settings.tokens_file.as_ref().map(|path| {
             let sources = [FileSource::new("--tokens-file", path)];
-            reloader.follow(sources, |[file]| Tokens::parse(file))
+            reloader.follow_in_part(sources, |[file]| Tokens::parse_valid_lines(file))
         });
         let security = Self {
             secrets,

@@ -305,7 +305,10 @@ export class RawJson {
  * or a `RangeError`.
  */
 export class Session {
-  /** A node is `HOST:PORT`, which means HTTP, or a URL, which may have a path prefix. */
+  /**
+   * A node is a URL, which may have a path prefix, or `HOST:PORT`. That means HTTPS for another
+   * machine if there is a token, and otherwise HTTP.
+   */
   constructor(nodes: string | URL | Iterable<string | URL>, options?: SessionOptions);
   /** A copy of what the session has seen: a list of `causal-metadata` values. */
   get metadata(): object[];

@@ -27,7 +27,7 @@ def contained(program: Path, limit: list[str], cluster: Cluster) -> Iterator[Ser
     names = [f"causet-benchmark-{os.getpid()}-{address.rpartition(':')[2]}" for address in cluster.addresses]
     for name, replica in zip(names, cluster.replicas):
         place = [f"--name={name}", "--network=host", f"--volume={program}:/causet:ro"]
-        variables = [f"--env={it}" for it in ("SOCKET_ADDRESS", "VIEW", "SHARD_COUNT", "CAUSET_LISTEN", "CAUSET_REDIS_PORT", "CAUSET_EVICT")]
+        variables = [f"--env={it}" for it in ("SOCKET_ADDRESS", "VIEW", "SHARD_COUNT", "CAUSET_LISTEN", "CAUSET_REDIS_PORT", "CAUSET_DATA_DIR", "CAUSET_EVICT")]
         replica.environment["CAUSET_LISTEN"] = "127.0.0.1"
         replica.command = ["docker", "run", "--rm", *place, *limit, *variables, IMAGE, "/causet", "replica"]
     cluster.start_seconds = 120

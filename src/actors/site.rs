@@ -37,12 +37,12 @@ use self::gauges::HomeGauges;
 use self::terms::Terms;
 use crate::core::Millis;
 use crate::core::id::{Address, Scope};
-use crate::core::redis::home::{Homes, TICK_MS};
+use crate::core::redis::home::{Homes, SiteNotes, TICK_MS};
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::relay::{RelayFrame, Takeovers};
+use crate::core::wire::relay::RelayFrame;
 use crate::disk::Disk;
 use crate::messages::causality::{AwaitWrites, ReadHealth};
-use crate::messages::lifecycle::Halt;
+use crate::messages::lifecycle::{Halt, RegionsConfigured};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::RelayOpened;
 use crate::messages::relay_channel::RelayChannel;
@@ -73,10 +73,10 @@ pub struct SiteParts {
     pub await_writes: Edge<AwaitWrites>,
     /// The channel on which the actor sends events to the Redis port.
     pub port: SitePort,
-    /// Stores the take-overs; `None` if the node keeps no data on disk.
+    /// Stores the [`SiteNotes`]; `None` if the node keeps no data on disk.
     pub disk: Option<Rc<dyn Disk>>,
-    /// The take-overs that the disk has had at the node's start.
-    pub takeovers: Takeovers,
+    /// The notes that the disk has had at the node's start.
+    pub site_notes: SiteNotes,
     /// The monotonic clock. Threads that read `view` must use the same clock.
     pub clock: LeaseClock,
     /// The seed of the random delays in elections.
@@ -95,8 +95,8 @@ pub struct Site {
     /// The present connection to each peer.
     channels: BTreeMap<Address, Arc<RelayChannel>>,
     terms: Terms,
-    /// The take-overs that were last given to the disk.
-    stored: Takeovers,
+    /// The notes that were last given to the disk.
+    stored: SiteNotes,
     random: ChaCha8Rng,
     detours: Detours,
     gauges: HomeGauges,
@@ -109,10 +109,10 @@ impl Site {
     /// Creates the actor. The node's links announce their new connections on `connections`.
     pub fn new(parts: SiteParts, connections: mpsc::UnboundedReceiver<RelayOpened>) -> Self {
         let mut homes = parts.view.get().homes.clone();
-        homes.report.queues.takeovers.clone_from(&parts.takeovers);
+        homes.restore(&parts.site_notes);
         Self {
             homes,
-            stored: parts.takeovers.clone(),
+            stored: parts.site_notes.clone(),
             channels: BTreeMap::new(),
             terms: Terms::default(),
             random: ChaCha8Rng::seed_from_u64(parts.seed),
@@ -147,8 +147,8 @@ impl Site {
         }
         let queues = &mut self.homes.report.queues;
         queues.standing_in = self.terms.issued.values().flatten().cloned().collect();
-        if self.stored != queues.takeovers {
-            drop(self.store_takeovers());
+        if !self.homes.has_notes(&self.stored) {
+            drop(self.store_notes());
             // The status must show a take-over as soon as its command has returned.
             self.update_gauges();
         }
@@ -174,11 +174,11 @@ impl Site {
         (self.homes.report.stand_ins).merge(&self.parts.port.stand_ins.get());
     }
 
-    /// Gives the take-overs to the disk. The result resolves once the disk has stored them.
-    fn store_takeovers(&mut self) -> impl Future + use<> {
-        self.stored.clone_from(&self.homes.report.queues.takeovers);
+    /// Gives the notes to the disk. The result resolves once the disk has stored them.
+    fn store_notes(&mut self) -> impl Future + use<> {
+        self.stored = self.homes.notes();
         let disk = self.parts.disk.as_ref();
-        OptionFuture::from(disk.map(|it| it.store_takeovers(self.stored.clone())))
+        OptionFuture::from(disk.map(|it| it.store_site_notes(self.stored.clone())))
     }
 
     fn tick(&mut self, ctx: &mut Ctx) {
@@ -324,7 +324,7 @@ impl Handler<Mail<TakeOver>> for Site {
     fn handle(&mut self, mail: Mail<TakeOver>, ctx: &mut Ctx) {
         let TakeOver { site: lost, reply } = mail.open();
         let result = self.step(ctx, |site, _| site.homes.take_over(&lost));
-        let stored = OptionFuture::from(result.is_ok().then(|| self.store_takeovers()));
+        let stored = OptionFuture::from(result.is_ok().then(|| self.store_notes()));
         let answer = async move {
             let _ = timeout(STORING_TIME, stored).await;
             let _ = reply.send(result);
@@ -339,6 +339,15 @@ impl Handler<Mail<Resume>> for Site {
     fn handle(&mut self, mail: Mail<Resume>, ctx: &mut Ctx) {
         let result = self.step(ctx, |site, _| site.homes.resume());
         let _ = mail.open().reply.send(result);
+    }
+}
+
+impl Handler<Mail<RegionsConfigured>> for Site {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<RegionsConfigured>, ctx: &mut Context<Self>) {
+        let RegionsConfigured(settings) = mail.open();
+        self.step(ctx, |site, _| site.homes.configure(&settings));
     }
 }
 

@@ -40,7 +40,7 @@ use crate::messages::causality::{
     DigestComputed, EvictKeys, Persisted, StoreLimitCrossed, StoreUsageChanged,
     TombstoneLimitCrossed,
 };
-use crate::messages::lifecycle::Halt;
+use crate::messages::lifecycle::{Halt, RegionsConfigured};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::ShareReads;
 use crate::messages::store::{
@@ -348,6 +348,16 @@ impl Handler<Mail<ReleaseSlots>> for Store {
         }
         self.jobs.add(Job::MaintainIndex);
         self.step(ctx);
+    }
+}
+
+impl Handler<Mail<RegionsConfigured>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<RegionsConfigured>, _: &mut Context<Self>) {
+        let RegionsConfigured(settings) = mail.open();
+        self.versions
+            .declare_assigned(settings.roles.assignments.prefixes());
     }
 }
 

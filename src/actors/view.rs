@@ -24,12 +24,12 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
 
 use crate::core::Millis;
 use crate::core::membership::view::{
-    Membership, MembershipEffect, MembershipEvent, MembershipSnapshot, SenderState,
+    MemberNotes, Membership, MembershipEffect, MembershipEvent, MembershipSnapshot, SenderState,
 };
 use crate::core::wire::link::VersionRange;
 use crate::disk::Disk;
 use crate::messages::causality::PeerReported;
-use crate::messages::lifecycle::{DiskStateChanged, Halt};
+use crate::messages::lifecycle::{DiskStateChanged, Halt, RegionsConfigured};
 use crate::messages::mailbox::{Edge, Mail, Reply};
 use crate::messages::peers::{
     AnnounceLiveness, LinkChanged, LinksChanged, LivenessReported, ProbePeer,
@@ -123,14 +123,12 @@ impl View {
         if self.is_topology_outdated {
             self.publish_topology();
         }
-        self.review_notes(now);
+        let effects = self.parts.membership.review_notes(now);
+        self.perform(effects, ctx);
     }
 
-    /// Runs the upgrade check, and stores the notes on the members if they have changed.
-    fn review_notes(&mut self, now: Millis) {
-        let Some(notes) = self.parts.membership.review_notes(now) else {
-            return;
-        };
+    /// Stores the notes on the members, and applies the result of the upgrade check.
+    fn store_notes(&mut self, notes: MemberNotes) {
         let offered = &self.parts.offered_versions;
         if notes.is_upgraded && *offered.get() != VersionRange::UPGRADED {
             log::info!("no member is known to run 0.7.0; this node now refuses that release");
@@ -153,6 +151,7 @@ impl View {
                 }
                 MembershipEffect::Probe(peer) => self.parts.probe_peer.tell(ProbePeer { peer }),
                 MembershipEffect::Log(event) => self.record_event(event),
+                MembershipEffect::StoreNotes(notes) => self.store_notes(notes),
                 MembershipEffect::Changed(membership) => self.notify_neighbours(membership),
             }
         }
@@ -385,6 +384,16 @@ impl Handler<Mail<Leave>> for View {
 /// Sends a reply. Does nothing if the requester has stopped waiting.
 fn respond<T>(reply: Reply<T>, value: T) {
     let _ = reply.send(value);
+}
+
+impl Handler<Mail<RegionsConfigured>> for View {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<RegionsConfigured>, _: &mut Context<Self>) {
+        let RegionsConfigured(settings) = mail.open();
+        self.parts.membership.configure_regions(settings.members);
+        self.publish_topology();
+    }
 }
 
 impl Handler<Mail<Halt>> for View {

@@ -30,6 +30,7 @@ impl BodyBudget {
         Reservation {
             budget: self,
             bytes: Cell::new(0),
+            may_overdraw: false,
         }
     }
 
@@ -49,13 +50,15 @@ impl BodyBudget {
 pub(crate) struct Reservation<'a> {
     budget: &'a BodyBudget,
     bytes: Cell<usize>,
+    /// True if the reservation may grow even while other requests use up the budget.
+    pub(crate) may_overdraw: bool,
 }
 
 impl Reservation<'_> {
     /// Reserves `bytes` more. If that would exceed the budget, fails and reserves nothing.
     pub(crate) fn grow(&self, bytes: usize) -> Result<(), BudgetExceeded> {
         let before = self.budget.used.fetch_add(bytes, Ordering::Relaxed);
-        if before + bytes > self.budget.limit {
+        if before + bytes > self.budget.limit && !self.may_overdraw {
             self.budget.used.fetch_sub(bytes, Ordering::Relaxed);
             return Err(BudgetExceeded);
         }

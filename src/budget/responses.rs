@@ -15,6 +15,8 @@ struct Usage {
     /// The number of references to each buffer.
     buffers: BTreeMap<BufferId, usize>,
     bytes: usize,
+    /// True while a [`Charge`] holds the overdraft.
+    is_overdraft_taken: bool,
 }
 
 /// A limit on the bytes that unsent responses refer to. Clones share the count.
@@ -67,7 +69,11 @@ impl ResponseBudget {
     /// Returns a [`Charge`] of 0 bytes, which counts a growing or shrinking buffer in this budget.
     pub(crate) fn charge(&self) -> Charge {
         let budget = self.clone();
-        Charge { budget, bytes: 0 }
+        Charge {
+            budget,
+            bytes: 0,
+            has_overdraft: false,
+        }
     }
 
     fn usage(&self) -> MutexGuard<'_, Usage> {
@@ -81,13 +87,44 @@ impl ResponseBudget {
 pub(crate) struct Charge {
     budget: ResponseBudget,
     bytes: usize,
+    has_overdraft: bool,
 }
 
 impl Charge {
     /// Sets the charge to `bytes`. Returns false if this charge and the other responses together
     /// exceed the limit. The bytes are counted even then, so the caller must not let its buffer
-    /// grow further.
+    /// grow further. A charge that fits gives up the overdraft.
     pub(crate) fn set(&mut self, bytes: usize) -> bool {
+        let fits = self.resize(bytes);
+        if fits && std::mem::take(&mut self.has_overdraft) {
+            self.budget.usage().is_overdraft_taken = false;
+        }
+        fits
+    }
+
+    /// Like [`Charge::set`], for a reply whose command has had an effect, and so cannot be
+    /// refused. It may exceed the limit. If the other responses already do so by an eighth, it
+    /// needs the overdraft.
+    pub(crate) fn overdraw(&mut self, bytes: usize) -> bool {
+        let limit = self.budget.limit;
+        self.resize(bytes)
+            || self.has_overdraft
+            || self.budget.used().saturating_sub(bytes) <= limit + limit / 8
+    }
+
+    /// Takes the *overdraft*: the right to exceed the limit by any amount, which one charge at a
+    /// time holds. Returns false if it is taken already.
+    pub(crate) fn take_overdraft(&mut self) -> bool {
+        let was_taken = std::mem::replace(&mut self.budget.usage().is_overdraft_taken, true);
+        self.has_overdraft |= !was_taken;
+        !was_taken
+    }
+
+    pub(crate) fn has_overdraft(&self) -> bool {
+        self.has_overdraft
+    }
+
+    fn resize(&mut self, bytes: usize) -> bool {
         if bytes == 0 && self.bytes == 0 {
             return true;
         }
@@ -95,13 +132,6 @@ impl Charge {
         usage.bytes = usage.bytes - self.bytes + bytes;
         self.bytes = bytes;
         bytes == 0 || usage.bytes <= self.budget.limit.max(bytes)
-    }
-
-    /// Like [`Charge::set`], for a reply whose command has had an effect, and so cannot be
-    /// refused. It may exceed the limit, unless the other responses already do so by an eighth.
-    pub(crate) fn overdraw(&mut self, bytes: usize) -> bool {
-        let limit = self.budget.limit;
-        self.set(bytes) || self.budget.used().saturating_sub(bytes) <= limit + limit / 8
     }
 }
 
@@ -147,6 +177,18 @@ mod tests {
         assert!(!third.overdraw(1));
         drop(second);
         assert!(third.overdraw(1));
+    }
+
+    #[test]
+    fn one_charge_at_a_time_holds_the_overdraft_until_it_fits_again() {
+        let budget = ResponseBudget::with_limit(800);
+        let [mut full, mut first, mut second] = [(); 3].map(|()| budget.charge());
+        assert!(full.set(1_000) && !first.overdraw(500));
+        assert!(first.take_overdraft() && first.overdraw(500) && first.overdraw(0));
+        assert!(!first.set(500) && !second.take_overdraft());
+        assert!(first.set(0) && second.take_overdraft());
+        drop(second);
+        assert!(first.take_overdraft());
     }
 
     #[test]

@@ -64,11 +64,12 @@ enum TokenSetting<'a> {
 
 impl CredentialArgs {
     /// Uses the flags and the environment variables to select the token and the CA file for a
-    /// command that contacts `nodes`. An error is a usage error, and quotes no credential.
+    /// command that contacts `nodes`. With a token, remote nodes without a scheme get TLS. An error
+    /// is a usage error, and quotes no credential.
     pub(super) fn resolve<'a>(
         &'a self,
         variables: &'a Variables,
-        nodes: &[Endpoint],
+        nodes: &mut [Endpoint],
     ) -> Result<CredentialSettings<'a>, String> {
         let of_flag = DirectoryFiles::of_flag(self.credentials.as_deref())?;
         let of_variable = path_in(variables, DIRECTORY_VARIABLE)?.map(DirectoryFiles::find);
@@ -87,15 +88,19 @@ impl CredentialArgs {
                 (path_in(variables, CA_FILE_VARIABLE)?.map(PathBuf::from)).or(of_variable.authority)
             }
         };
-        let uses_tls = nodes.iter().any(Endpoint::uses_tls);
         let has_token = token.is_some();
+        let is_tls_requested = nodes.iter().any(Endpoint::uses_tls)
+            || self.ca_file.is_some()
+            || self.has_directory(variables);
+        if has_token {
+            nodes.iter_mut().for_each(Endpoint::guard_token);
+        }
+        let uses_tls = nodes.iter().any(Endpoint::uses_tls);
         let mut plain = nodes.iter().filter(|it| has_token && !it.uses_tls());
         // If the user asked for TLS but forgot `https://`, fail rather than send the token in
         // plaintext. `CAUSET_CA_FILE` alone does not count as asking for TLS, because a shell
         // profile may set it for all clusters.
-        if (uses_tls || self.ca_file.is_some() || self.has_directory(variables))
-            && let Some(node) = plain.next()
-        {
+        if is_tls_requested && let Some(node) = plain.next() {
             return Err(format!(
                 "TLS was requested, but {node} would get the token without it; write https://{node}"
             ));
@@ -105,6 +110,16 @@ impl CredentialArgs {
             ca_file: ca_file.filter(|_| uses_tls),
             exposed_to: plain.find(|it| !it.is_loopback()).map(Endpoint::to_string),
         })
+    }
+
+    /// Returns these flags with `directory` for `--credentials`, if that flag is missing and the
+    /// directory exists.
+    pub(super) fn with_default_directory(&self, directory: Option<&Path>) -> Self {
+        let default = directory.filter(|it| it.is_dir()).map(Path::to_owned);
+        Self {
+            credentials: self.credentials.clone().or(default),
+            ..self.clone()
+        }
     }
 
     /// True if a flag or a variable names a credentials directory. Nodes that use such a directory
@@ -252,8 +267,8 @@ mod tests {
     /// Returns the origin of the token and the node to which the token is exposed.
     fn resolve(args: &CredentialArgs, variables: &str, nodes: &str) -> Result<String, String> {
         let variables = Variables::from_block(variables.as_bytes());
-        let nodes: Vec<Endpoint> = nodes.split(',').map(|it| it.parse().unwrap()).collect();
-        let settings = args.resolve(&variables, &nodes)?;
+        let mut nodes: Vec<Endpoint> = nodes.split(',').map(|it| it.parse().unwrap()).collect();
+        let settings = args.resolve(&variables, &mut nodes)?;
         let parts = settings.token_origin().into_iter();
         Ok(parts
             .chain(settings.exposed_to)
@@ -284,7 +299,10 @@ mod tests {
             ca_file: Some("ca.pem".into()),
             ..CredentialArgs::default()
         };
-        for (args, nodes) in [(&no_flags, "https://a:1,b:1"), (&ca_flag, "b:1")] {
+        for (args, nodes) in [
+            (&no_flags, "https://a:1,http://b:1"),
+            (&ca_flag, "http://b:1"),
+        ] {
             let error = resolve(args, token, nodes).unwrap_err();
             assert!(error.ends_with("write https://b:1"), "{error}");
             assert_eq!(resolve(args, "", nodes).unwrap(), "");
@@ -296,7 +314,8 @@ mod tests {
         let no_flags = CredentialArgs::default();
         let variables = "CAUSET_TOKEN_FILE=f\0";
         for (nodes, expected) in [
-            ("localhost:1,a:1,b:1", "f a:1"),
+            ("localhost:1,http://a:1,http://b:1", "f a:1"),
+            ("localhost:1,a:1", "f"),
             ("127.0.0.1:1", "f"),
             ("https://a:1", "f"),
         ] {

@@ -1,5 +1,6 @@
 //! `causet export`: its arguments, signals and exit codes.
 
+use std::io;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -12,9 +13,10 @@ use super::node_args::NodeArgs;
 use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
+use crate::terminal::eprint_line;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::export::{
-    self, Archive, ExportError, ExportScope, ExportSummary, Output, OutputFormat,
+    self, Archive, ExportError, ExportScope, ExportSummary, Output, OutputFormat, Strictness,
 };
 
 /// After a stop signal, how long the export waits for a stalled reader to accept the last line of
@@ -68,13 +70,16 @@ pub(super) struct ExportArgs {
     /// Fail if the export may lack writes, as when a node is down [default: record a warning]
     #[arg(long)]
     require_all: bool,
+    /// With --format redis, only warn if a node is down or a key's name was shortened
+    #[arg(long, conflicts_with = "require_all")]
+    allow_incomplete: bool,
 }
 
 const AFTER_HELP: &str = "\
 Examples:
 
   causet export --node http://127.0.0.1:8082 --output backup.jsonl
-  causet export --format redis --require-all | redis-cli -h HOST --pipe
+  causet export --format redis | redis-cli -h HOST --pipe
 
 A token needs the grant admin.
 
@@ -120,7 +125,7 @@ async fn run_with(
     if !output.is_shared_with_stderr() {
         print_summary(&summary, args);
     }
-    match archive.map(|it| it.file(summary.is_partial, args.keep.get())) {
+    match archive.map(|it| file(it, &summary, args.keep)) {
         None => ExitCode::SUCCESS,
         Some(Ok(path)) => succeed(&format!("{}\n", path.display())),
         Some(Err(error)) => fail(
@@ -128,6 +133,20 @@ async fn run_with(
             &format_args!("the export is complete, but older ones stay: {error}"),
         ),
     }
+}
+
+/// Gives the export its final name in the directory, and deletes the oldest ones.
+fn file(archive: &Archive, summary: &ExportSummary, keep: NonZeroUsize) -> io::Result<PathBuf> {
+    if let Some(first_run_ms) = summary.first_run_ms.filter(|_| !summary.is_partial)
+        && let Some(path) = archive.set_aside(first_run_ms)?
+    {
+        eprint_line(&format!(
+            "warning: the cluster has begun again without its data since the last export, which \
+             stays as {} until you delete it",
+            path.display()
+        ));
+    }
+    archive.file(summary.is_partial, keep.get())
 }
 
 fn print_summary(summary: &ExportSummary, args: &ExportArgs) {
@@ -198,7 +217,12 @@ async fn export(
         prefixes: args.prefix.clone(),
         excluded: args.exclude.clone(),
     };
-    let summary = export::export(&target, output, args.require_all, &scope).await?;
+    let strictness = match args.format {
+        OutputFormat::Redis if !args.allow_incomplete => Strictness::Exact,
+        _ if args.require_all => Strictness::AllWrites,
+        _ => Strictness::Lenient,
+    };
+    let summary = export::export(&target, output, strictness, &scope).await?;
     let replaces_data = args
         .output
         .as_ref()

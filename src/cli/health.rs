@@ -55,8 +55,8 @@ impl HealthArgs {
             (None, Some(address)) => address.address(&address.text)?.port(),
             (None, None) => DEFAULT_PORT,
         };
-        let ip = listen.map(|listen| listen.ip()).transpose()?;
-        Ok(local_address(ip, port))
+        let ip = listen.map(|listen| listen.interface()).transpose()?;
+        Ok(local_address(ip.flatten(), port))
     }
 }
 

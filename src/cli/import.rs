@@ -98,9 +98,9 @@ pub(super) fn run(args: &ImportArgs, variables: &Variables) -> ExitCode {
               select the keys of a Redis with --match",
         ),
         Some(url) => args.redis.run(url, args.dry_run, &args.node, variables),
-        None if args.redis != RedisArgs::default() => fail(
+        None if args.redis.needs_url() => fail(
             USAGE_ERROR,
-            &"--match, --delete, --overwrite, --into and --source-… need a URL such as \
+            &"--match, --delete, --into and --source-… need a URL such as \
               redis://HOST:6379",
         ),
         None => import_file(args, variables),
@@ -114,6 +114,7 @@ fn import_file(args: &ImportArgs, variables: &Variables) -> ExitCode {
         prefixes: args.prefix.clone(),
         only_missing: args.missing || args.merge,
         merges: args.merge,
+        overwrites: args.redis.overwrite,
         dry_run: args.dry_run,
         allow_incomplete: args.allow_incomplete,
     };

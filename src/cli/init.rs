@@ -1,5 +1,8 @@
-//! `causet init`: writes all files of a secured cluster with a Redis port.
+//! `causet init` writes all files of a secured cluster with a Redis port. `causet node` and `causet
+//! region` later [`change`] them.
 
+mod balancer;
+pub(super) mod change;
 mod files;
 mod instructions;
 mod plan;
@@ -64,7 +67,7 @@ fn write_all(deployment: &Deployment, created: &mut Vec<String>) -> Result<(), S
     let token = token.map_err(|it| it.to_string())?;
     create(APP_TOKEN_FILE, &(token + "\n"), PRIVATE, created)?;
     for (region, nodes) in deployment.regions.iter() {
-        let text = files::haproxy(region, nodes, deployment.redis_port);
+        let text = balancer::new_file(region, nodes, deployment.redis_port);
         create(&plan::haproxy_file(region), &text, PUBLIC, created)?;
     }
     Ok(())

@@ -265,8 +265,8 @@ impl CommonArgs {
         // about an invalid address.
         Session::new(&nodes).map_err(|error| error.to_string())?;
         let endpoints: Result<Vec<Endpoint>, _> = nodes.iter().map(|it| it.parse()).collect();
-        let endpoints = endpoints.map_err(|error| error.to_string())?;
-        let settings = self.credentials.resolve(variables, &endpoints)?;
+        let mut endpoints = endpoints.map_err(|error| error.to_string())?;
+        let settings = self.credentials.resolve(variables, &mut endpoints)?;
         let session = settings.session(&nodes)?;
         if let Some(node) = &settings.exposed_to {
             eprint_line(&exposure_warning(node));

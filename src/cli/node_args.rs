@@ -1,6 +1,7 @@
 //! Selects the replica that a command talks to. The address comes from `--node`, or else from
 //! `CAUSET_NODE`. The default is the first replica that `causet cluster` starts.
 
+use std::path::Path;
 use std::time::Duration;
 
 use super::credential_args::CredentialArgs;
@@ -34,10 +35,22 @@ pub(super) struct NodeArgs {
 }
 
 impl NodeArgs {
+    /// Returns these flags with `nodes` and the credentials `directory` for those that are missing.
+    pub(super) fn with_defaults(&self, nodes: Vec<Endpoint>, directory: Option<&Path>) -> Self {
+        Self {
+            nodes: if self.nodes.is_empty() {
+                nodes
+            } else {
+                self.nodes.clone()
+            },
+            credentials: self.credentials.with_default_directory(directory),
+        }
+    }
+
     /// Reads the nodes and the credentials from the flags and the environment variables, without
     /// contacting any node. An error is a usage error.
     pub(super) fn candidates(&self, variables: &Variables) -> Result<Candidates, String> {
-        let nodes = if self.nodes.is_empty() {
+        let mut nodes = if self.nodes.is_empty() {
             parse_node_variable(unnamed_nodes(&self.credentials, variables))?
         } else {
             self.nodes.clone()
@@ -45,7 +58,7 @@ impl NodeArgs {
         if nodes.is_empty() {
             return Err(format!("{NODE_VARIABLE} names no node"));
         }
-        let credentials = self.credentials.resolve(variables, &nodes)?.load()?;
+        let credentials = self.credentials.resolve(variables, &mut nodes)?.load()?;
         Ok(Candidates { nodes, credentials })
     }
 

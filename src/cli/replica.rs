@@ -5,11 +5,13 @@
 
 mod args;
 mod check;
+mod error;
 mod exposure;
 mod mistakes;
 mod own_node;
 mod placement;
 mod prefixes;
+mod reloading;
 mod review;
 
 use std::fmt::Display;
@@ -21,14 +23,19 @@ use std::time::Duration;
 use log::{Level, info};
 use tokio::sync::oneshot;
 
-pub(super) use self::args::ReplicaArgs;
+use self::args::GivenSettings;
+pub(super) use self::args::{ReplicaArgs, parse_file};
+use self::error::GatherError;
+use self::mistakes::Mistakes;
 use self::review::Review;
 use super::signals::{self, Signals};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, logging, memory, succeed};
 use crate::config::{LogFormat, RawSetting, Settings};
+use crate::core::roles::RegionSettings;
 use crate::node::{self, ServeError};
 use crate::security::Security;
+use crate::security::reload::Reloaded;
 
 /// The time limit of a graceful stop, not counting the wait for running Redis scripts.
 /// `docker stop` sends SIGKILL after 10 s, so this limit leaves time to log the failure.
@@ -37,7 +44,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 /// Runs the replica until a signal arrives (or standard input ends, if that was requested), and
 /// then stops the replica gracefully.
 pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
-    let given = match args.gather(variables, Path::new("")) {
+    let given = match gather_patiently(args, variables) {
         Ok(given) => given,
         Err(error) => {
             let raw = args.settings.with_variables(variables);
@@ -49,19 +56,27 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
         Ok(settings) => settings,
         Err(error) => {
             // A misspelled variable may be the cause of a missing setting.
-            let causes = std::iter::once(error.to_string());
-            let causes = causes.chain(mistakes::in_variables(variables, &raw));
-            return fail_without_log(USAGE_ERROR, &raw, &causes.collect::<Vec<_>>().join("; "));
+            let Mistakes { errors, warnings } = Mistakes::in_variables(variables, &raw);
+            let causes = [vec![error.to_string()], errors, warnings].concat();
+            return fail_without_log(USAGE_ERROR, &raw, &causes.join("; "));
         }
     };
-    let (security, reloader) = match Security::load(&settings.security) {
+    let Mistakes { errors, warnings } = Mistakes::of(&settings, &given, variables);
+    if !errors.is_empty() {
+        return fail_without_log(USAGE_ERROR, &raw, &errors.join("; "));
+    }
+    let (security, mut reloader) = match Security::load(&settings.security) {
         Ok(loaded) => loaded,
         Err(error) => return fail_without_log(USAGE_ERROR, &raw, &error),
     };
+    let regions = match reloading::follow(&mut reloader, &given, &settings, variables) {
+        Ok(regions) => regions,
+        Err(error) => return fail_without_log(USAGE_ERROR, &raw, &error),
+    };
     let memory = memory::usable();
-    let review = Review::of(&mut settings, &given, variables, &security, memory);
+    let review = Review::of(&mut settings, &given, warnings, &security, memory);
     if args.check {
-        return succeed(&check::report(&settings, &given, &review));
+        return succeed(&check::report(&settings, &given, &review, &security));
     }
     let format = settings.log_format;
     let log = match logging::start(&settings.log, format) {
@@ -71,7 +86,15 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
     let stop_on_stdin_eof = args.stop_on_stdin_eof;
     let serving = async move {
         let _reloading = reloader.start().map_err(RunError::Reloader)?;
-        serve(settings, security, memory, &review, stop_on_stdin_eof).await
+        serve(
+            settings,
+            security,
+            regions,
+            memory,
+            &review,
+            stop_on_stdin_eof,
+        )
+        .await
     };
     // Run the server as a spawned task, to avoid needless polls. The runtime polls its main future
     // whenever any task wakes, but polls a task only when that task is woken.
@@ -82,15 +105,40 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Prints an error from before the start of the log. Uses the requested log format, unless the
-/// `log-format` setting is itself invalid.
+/// Gathers the settings. While the name server is down, as it may be at boot, a start waits.
+fn gather_patiently(
+    args: &ReplicaArgs,
+    variables: &Variables,
+) -> Result<GivenSettings, GatherError> {
+    let mut attempts = 0_u64;
+    loop {
+        match args.gather(variables, Path::new("")) {
+            Err(GatherError::NameServer(cause)) if !args.check => {
+                if attempts.is_multiple_of(30) {
+                    let raw = args.settings.with_variables(variables);
+                    print_without_log(Level::Warn, &raw, &format_args!("waiting: {cause}"));
+                }
+                attempts += 1;
+                block_on(async { tokio::time::sleep(Duration::from_secs(1)).await });
+            }
+            result => return result,
+        }
+    }
+}
+
 fn fail_without_log(code: u8, raw: &[RawSetting], error: &dyn Display) -> ExitCode {
+    print_without_log(Level::Error, raw, error);
+    ExitCode::from(code)
+}
+
+/// Prints a line before the start of the log. Uses the requested log format, unless the
+/// `log-format` setting is itself invalid.
+fn print_without_log(level: Level, raw: &[RawSetting], text: &dyn Display) {
     let format = raw.iter().find(|raw| raw.flag == "log-format");
     let format = format.and_then(|raw| raw.log_format().ok());
-    let line = logging::process_line(format.unwrap_or(LogFormat::Text), Level::Error, error);
-    // If standard error is closed, the exit code still reports the failure.
+    let line = logging::process_line(format.unwrap_or(LogFormat::Text), level, text);
+    // If standard error is closed, the exit code still reports a failure.
     let _ = std::io::stderr().write_all(line.as_bytes());
-    ExitCode::from(code)
 }
 
 /// The reason why a replica ended without a graceful stop.
@@ -100,7 +148,7 @@ enum RunError {
     Serve(#[from] ServeError),
     #[error("cannot start the log: {0}")]
     Log(std::io::Error),
-    #[error("cannot start a thread to reload the credentials: {0}")]
+    #[error("cannot start a thread to reload the files: {0}")]
     Reloader(std::io::Error),
     #[error("cannot handle signals: {0}")]
     Signals(std::io::Error),
@@ -115,6 +163,7 @@ enum RunError {
 async fn serve(
     settings: Settings,
     security: Security,
+    regions: Reloaded<RegionSettings>,
     memory: Option<u64>,
     review: &Review,
     stop_on_stdin_eof: bool,
@@ -133,6 +182,7 @@ async fn serve(
         Box::pin(node::serve(
             settings,
             security,
+            regions,
             memory,
             stop,
             finishing_scripts,

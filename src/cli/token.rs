@@ -14,7 +14,7 @@ use super::credential_args::DIRECTORY_VARIABLE;
 use super::output::{Colours, OutputError, Table, Tone};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, fail, succeed};
-use crate::config::{RawSetting, SettingSource};
+use crate::config::{RawSetting, SettingSource, prefix_defect};
 use crate::security::directory::CredentialsDirectory;
 use crate::security::file::FileSource;
 use crate::security::tokens::{self, Grant, Grants, Token, Tokens};
@@ -159,6 +159,14 @@ impl GrantArgs {
                     "{flag} has an empty prefix; to grant all keys, use {flag}-all"
                 ));
             }
+            for prefix in prefixes {
+                if let Some(defect) = prefix_defect(prefix) {
+                    return Err(format!(
+                        "{flag}: {} {defect}; repeat the flag with the start of each group of keys",
+                        json!(prefix)
+                    ));
+                }
+            }
         }
         Ok(())
     }
@@ -239,12 +247,8 @@ fn print_token(mut output: &File, token: &str) -> Result<(), OutputError> {
 
 /// Returns a note if `prefix` is valid, but probably matches other keys than its author expects.
 fn note_on(prefix: &str) -> Option<&'static str> {
-    if prefix.ends_with('*') {
-        Some("matches only keys that contain the * itself; a prefix needs no wildcard")
-    } else if prefix.contains([',', ';']) || prefix.contains(char::is_whitespace) {
+    if prefix.contains(char::is_whitespace) {
         Some("is taken for one prefix; repeat the flag for each further one")
-    } else if prefix == "redis/1" {
-        Some("also covers the databases 10 to 15; for database 1, use redis/1/")
     } else if prefix.to_uppercase().contains("%2F") || prefix.starts_with("/kvs/") {
         Some("looks like part of a URL, but is compared with the decoded key")
     } else {

@@ -88,7 +88,7 @@ async fn collection_table(
 ) -> Option<Table> {
     let mut table = None;
     for size in &report.largest_keys {
-        if let Some(found) = client.collection_size(node, &size.key).await {
+        if let Ok(Some(found)) = client.collection_size(node, &size.key).await {
             let row = [
                 escape::key(&found.kind),
                 found.parts.to_string(),

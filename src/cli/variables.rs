@@ -26,7 +26,7 @@ pub(super) const CLIENT_VARIABLES: [&str; 8] = [
 ];
 
 /// A copy of a process's environment variables.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
@@ -54,10 +54,13 @@ impl Variables {
     }
 
     /// Returns the value of `name`, without surrounding blanks and quotes. An empty value counts as
-    /// unset, because Docker Compose passes unset variables as empty ones.
+    /// unset, because Docker Compose passes unset variables as empty ones. So does a port such as
+    /// `tcp://10.0.0.1:6379`, which Kubernetes sets for a Service with a similar name.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         let text = trim_value(self.0.get(name)?);
-        (!text.is_empty()).then_some(text)
+        let is_service = name.ends_with("_PORT")
+            && matches!(text.split_once("://"), Some(("tcp" | "udp" | "sctp", _)));
+        (!text.is_empty() && !is_service).then_some(text)
     }
 
     /// Iterates over the sorted names of the variables that are not empty.

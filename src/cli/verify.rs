@@ -90,9 +90,9 @@ Exit codes: 0 all checks passed, 1 a check failed or the run was inconclusive, 2
 
 impl VerifyArgs {
     fn plan(&self, variables: &Variables) -> Result<VerifyPlan, String> {
-        let nodes = self.nodes(variables)?;
+        let mut nodes = self.nodes(variables)?;
         let plan = VerifyPlan {
-            credentials: self.credentials.resolve(variables, &nodes)?.load()?,
+            credentials: self.credentials.resolve(variables, &mut nodes)?.load()?,
             nodes,
             duration: Duration::from_secs(self.seconds),
             clients: self.clients.into(),

@@ -59,13 +59,17 @@ impl ConfigFile {
     /// Parses the TOML in `text`. Relative paths in the text are resolved against `directory`.
     ///
     /// # Errors
-    /// Fails if the text is not TOML, or has an unknown name or an invalid table.
+    /// Fails if the text is not TOML, or has no settings, an unknown name or an invalid table.
     pub fn parse(text: &str, directory: &Path) -> Result<Self, ConfigFileError> {
         let parser = Parser { text, directory };
         let document = DeTable::parse(text).map_err(|it| parser.syntax_error(&it))?;
         let mut file = Self::default();
         for entry in in_order(document.get_ref()) {
             parser.add(&mut file, entry)?;
+        }
+        if file.settings.is_empty() && file.regions.is_none() {
+            let cause = "the file has no settings; it may have been cut off".to_owned();
+            return Err(ConfigFileError { line: 1, cause });
         }
         let mut settings = file.settings.iter();
         let replaced = settings.find(|it| SETTINGS_OF_REGIONS.contains(&it.flag));
@@ -121,7 +125,8 @@ impl Parser<'_> {
         let mut raw = RawSetting::new(setting.flag, source, &text);
         // Resolve a relative path against the file's directory. Leave an empty value or a pasted
         // secret unchanged, so that validation can still recognize and reject it.
-        if setting.is_path() && !raw.text.is_empty() && !resembles_credential(&raw.text) {
+        let is_path = setting.is_path() && !raw.is_no_directory();
+        if is_path && !raw.text.is_empty() && !resembles_credential(&raw.text) {
             raw.text = self.directory.join(&raw.text).to_string_lossy().into();
         }
         file.settings.push(raw);

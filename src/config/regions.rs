@@ -43,12 +43,8 @@ impl Regions {
             return Err(format!("the region {region} is listed twice"));
         }
         let mut addresses = Vec::new();
-        let entries = nodes.split(|c: char| c == ',' || c.is_whitespace());
-        for entry in entries.map(trim_value).filter(|it| !it.is_empty()) {
-            let address = parse_node(entry).ok_or_else(|| {
-                let entry = quoted(entry);
-                format!("{entry} is not a node; expected HOST or HOST:PORT, such as east-1")
-            })?;
+        for entry in Self::entries(nodes) {
+            let address = Self::parse_node(entry)?;
             if addresses.contains(&address) || self.region_of(address).is_some() {
                 return Err(format!("the node {address} is listed twice"));
             }
@@ -61,6 +57,27 @@ impl Regions {
         Ok(())
     }
 
+    /// Splits a list of nodes at commas and whitespace.
+    pub fn entries(nodes: &str) -> impl Iterator<Item = &str> {
+        let entries = nodes.split(|c: char| c == ',' || c.is_whitespace());
+        entries.map(trim_value).filter(|it| !it.is_empty())
+    }
+
+    /// Parses `HOST` or `HOST:PORT`.
+    ///
+    /// # Errors
+    /// Fails if `text` has another form.
+    pub fn parse_node(text: &str) -> Result<Address, String> {
+        let with_port = || match text.parse::<IpAddr>() {
+            Ok(ip) => SocketAddr::new(ip, DEFAULT_PORT).try_into().ok(),
+            Err(_) => format!("{text}:{DEFAULT_PORT}").parse().ok(),
+        };
+        with_port().or_else(|| text.parse().ok()).ok_or_else(|| {
+            let text = quoted(text);
+            format!("{text} is not a node; expected HOST or HOST:PORT, such as east-1")
+        })
+    }
+
     /// Iterates over the regions and their nodes, in the order in which they were listed.
     pub fn iter(&self) -> impl Iterator<Item = (&Zone, &[Address])> {
         self.regions.iter().map(|(name, nodes)| (name, &nodes[..]))
@@ -71,7 +88,13 @@ impl Regions {
         self.iter().flat_map(|(_, nodes)| nodes).copied()
     }
 
-    fn region_of(&self, node: Address) -> Option<&Zone> {
+    /// Returns the nodes of `region`, or `None` if it is not listed.
+    pub fn nodes_of(&self, region: &Zone) -> Option<&[Address]> {
+        self.iter().find(|it| it.0 == region).map(|it| it.1)
+    }
+
+    /// Returns the region of `node`, or `None` if it is not listed.
+    pub fn region_of(&self, node: Address) -> Option<&Zone> {
         let (region, _) = self.iter().find(|(_, nodes)| nodes.contains(&node))?;
         Some(region)
     }
@@ -142,14 +165,6 @@ impl Regions {
             exact
         }
     }
-}
-
-fn parse_node(text: &str) -> Option<Address> {
-    if let Ok(ip) = text.parse::<IpAddr>() {
-        return SocketAddr::new(ip, DEFAULT_PORT).try_into().ok();
-    }
-    let with_port = || format!("{text}:{DEFAULT_PORT}").parse().ok();
-    text.parse().ok().or_else(with_port)
 }
 
 #[cfg(test)]

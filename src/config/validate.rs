@@ -1,5 +1,6 @@
 //! Parses the operator's raw values, and checks that the resulting settings are consistent.
 
+pub(super) mod prefixes;
 pub(super) mod redis;
 mod roles;
 mod security;
@@ -18,7 +19,7 @@ use super::{
 use crate::core::accounting::prefixes::{GlobalKeys, KeyPrefixes};
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
-use crate::core::roles::KeyRoles;
+use crate::core::roles::{KeyRoles, RegionSettings};
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 
 /// The unparsed value that an operator gave for one setting.
@@ -78,15 +79,22 @@ impl RawSetting {
         Ok(u16::try_from(port).unwrap_or(u16::MAX))
     }
 
-    /// Parses the value as an IP address to listen on.
+    /// Parses the value as an IP address to listen on. Returns `None` for `all`.
     ///
     /// # Errors
-    /// Fails if it is not an IP address.
-    pub fn ip(&self) -> Result<IpAddr, SettingsError> {
-        const EXPECTED: &str =
-            "an IP address of this machine, such as 127.0.0.1, or 0.0.0.0 for all";
-        let parsed = self.text.parse();
+    /// Fails if it is neither.
+    pub fn interface(&self) -> Result<Option<IpAddr>, SettingsError> {
+        const EXPECTED: &str = "an IP address of this machine, such as 127.0.0.1, or all";
+        if self.text.eq_ignore_ascii_case("all") {
+            return Ok(None);
+        }
+        let parsed = self.text.parse().map(Some);
         parsed.map_err(|_| self.invalid(&self.text, "is not an IP address", EXPECTED))
+    }
+
+    /// True if the value of `--data-dir` asks for no directory.
+    pub fn is_no_directory(&self) -> bool {
+        self.flag == "data-dir" && self.text.eq_ignore_ascii_case("none")
     }
 
     /// Parses the value as the name of a log format.
@@ -104,34 +112,6 @@ impl RawSetting {
             list.text = format!("{},{}", list.text, next.text);
             list
         })
-    }
-
-    /// Parses the value as a list of key prefixes.
-    ///
-    /// # Errors
-    /// Fails if the list is empty, or if a prefix looks like a pattern or like several prefixes.
-    pub fn prefixes(&self) -> Result<KeyPrefixes, SettingsError> {
-        self.prefixes_like("the start of keys, such as cache/, comma-separated; or * alone")
-    }
-
-    fn prefixes_like(&self, expected: &str) -> Result<KeyPrefixes, SettingsError> {
-        let parts = self.text.split(',').map(trim_value);
-        let prefixes = parts.filter(|it| !it.is_empty()).map(|part| match part {
-            KeyPrefixes::ALL_KEYS => Ok(""),
-            _ if part.contains('*') => Err(self.invalid(part, "has a wildcard", expected)),
-            _ if part.contains(char::is_control) => {
-                Err(self.invalid(part, "has a control character", expected))
-            }
-            _ if part.contains(char::is_whitespace) => {
-                Err(self.invalid(part, "has a blank", expected))
-            }
-            _ => Ok(part),
-        });
-        let prefixes: Vec<&str> = prefixes.collect::<Result<_, _>>()?;
-        if prefixes.is_empty() {
-            return Err(self.invalid(&self.text, "names no prefix", expected));
-        }
-        Ok(KeyPrefixes::new(prefixes))
     }
 
     /// Returns the choice that the value names, in upper or lower case.
@@ -200,6 +180,20 @@ impl Settings {
         Ok(settings)
     }
 
+    /// True if the Redis port refuses the clients of other machines, as Redis' protected mode does.
+    pub fn is_redis_loopback_only(&self) -> bool {
+        self.redis_port.is_some() && !self.is_listen_given && self.security.tokens_file.is_none()
+    }
+
+    /// Returns the settings that a node takes up while it runs.
+    pub fn regions(&self) -> RegionSettings {
+        RegionSettings {
+            members: (self.redis_port).map_or_default(|_| self.member_regions.clone()),
+            roles: self.key_roles(),
+            global_site: self.redis_global_site.clone(),
+        }
+    }
+
     /// Returns the key prefixes that get special treatment: evictable, global, or assigned to a
     /// Redis site.
     pub fn key_roles(&self) -> KeyRoles {
@@ -240,7 +234,10 @@ fn apply(
         | SettingKind::Credentials => {}
         SettingKind::ShardCount => settings.shard_count = Some(shard_count(given, settings)?),
         SettingKind::Zone => settings.zone = zone(given)?,
-        SettingKind::Listen => settings.listen = Some(listen(given, settings)?),
+        SettingKind::Listen => {
+            settings.listen = listen(given, settings)?;
+            settings.is_listen_given = true;
+        }
         SettingKind::Origins => settings.allowed_origins = parse_origins(given)?,
         SettingKind::Prefixes => settings.evict = given.prefixes()?,
         SettingKind::RedisPort => settings.redis_port = redis::port(given, settings)?,
@@ -256,7 +253,7 @@ fn apply(
         SettingKind::RedisAnnounce => settings.redis_announce = redis::announce(given, settings)?,
         SettingKind::Log => settings.log = parse_log(given)?,
         SettingKind::LogFormat => settings.log_format = given.log_format()?,
-        SettingKind::Directory => settings.storage.data_dir = Some(directory(given)?),
+        SettingKind::Directory => settings.storage.data_dir = directory(given)?,
         SettingKind::ClusterName => settings.storage.cluster_name = Some(cluster_name(given)?),
         SettingKind::Sync => settings.storage.sync = sync_mode(given)?,
         SettingKind::File(field) => *field(&mut settings.security) = Some(given.credential_path()?),
@@ -307,11 +304,11 @@ fn parse_origins(given: &RawSetting) -> Result<Vec<String>, SettingsError> {
 
 /// Parses the interface to listen on. An IPv4 interface is refused if any member has an IPv6
 /// address, because only an IPv6 socket serves both IP versions.
-fn listen(given: &RawSetting, settings: &Settings) -> Result<IpAddr, SettingsError> {
-    let listen = given.ip()?;
+fn listen(given: &RawSetting, settings: &Settings) -> Result<Option<IpAddr>, SettingsError> {
+    let listen = given.interface()?;
     let mut addresses = settings.view.iter();
-    if listen.is_ipv4() && addresses.any(|address| is_ipv6(*address)) {
-        let expected = "an IPv6 address, such as :: for all, since SOCKET_ADDRESS or VIEW has one";
+    if listen.is_some_and(|it| it.is_ipv4()) && addresses.any(|address| is_ipv6(*address)) {
+        let expected = "an IPv6 address or all, since SOCKET_ADDRESS or VIEW has one";
         return Err(given.invalid(&given.text, "is an IPv4 address", expected));
     }
     Ok(listen)
@@ -320,12 +317,12 @@ fn listen(given: &RawSetting, settings: &Settings) -> Result<IpAddr, SettingsErr
 /// Parses the path of the data directory. Rejects an empty value, which usually comes from an unset
 /// shell variable. Treating an empty value as "no directory" would lose data that the operator
 /// meant to keep.
-fn directory(given: &RawSetting) -> Result<PathBuf, SettingsError> {
+fn directory(given: &RawSetting) -> Result<Option<PathBuf>, SettingsError> {
     let text = &given.text;
     if text.is_empty() || text.chars().any(char::is_control) {
         return Err(given.invalid(text, "is not a path", "the path of a directory"));
     }
-    Ok(PathBuf::from(text))
+    Ok((!given.is_no_directory()).then(|| text.into()))
 }
 
 fn cluster_name(given: &RawSetting) -> Result<String, SettingsError> {

@@ -98,7 +98,11 @@ export async function fetchRoute(route, expected, signal, posted) {
   const response = await fetch(NODE_URL + route, {
     method: posted ? "POST" : "GET",
     body: posted,
-    headers: access.token ? { Authorization: `Bearer ${access.token}` } : {},
+    headers: {
+      ...(access.token && { Authorization: `Bearer ${access.token}` }),
+      // Behind a proxy, only this tells the node that no page of another origin has sent the POST.
+      ...(posted && { "Content-Type": "application/json" }),
+    },
     cache: "no-store",
     signal,
   }).catch(() => Promise.reject(new Error("The node does not respond")));

@@ -4,7 +4,7 @@ import { describeCollection } from "./collections.js";
 import { focus, h, redraw } from "./dom.js";
 import { UNADDRESSABLE, isAddressable, secondsLeft } from "./draft.js";
 import { age, count } from "./format.js";
-import { redisText } from "./values.js";
+import { isBox, redisText } from "./values.js";
 import { VERBATIM, button, literal, loading, notice, onEnter, typed } from "./widgets.js";
 
 /** @typedef {import("./draft.js").Draft} Draft */
@@ -181,7 +181,7 @@ function body(draft, listed) {
   if (phase === "failed") {
     return h("div.stack", { key: "failed" }, said, button("Try again", () => draft.load()));
   }
-  const boxed = base && redisText(key, base.text, EXCERPT_CHARS + 1);
+  const boxed = base && isBox(base.text) ? redisText(key, base.text) : null;
   const isOutdated = base && listed !== undefined && listed !== base.text && !draft.isBusy;
   return h("div.stack", { key: "form" },
     isNew && h("label.field", {}, "Key",

@@ -10,7 +10,7 @@ import { Listing, POLL_MS, WATCHED_KEYS_MAX } from "./listing.js";
 import { DATABASES, databasePrefix, splitDatabase } from "./redis-keys.js";
 import { keysLink, replaceRoute, route } from "./route.js";
 import { tabRank } from "./tabs.js";
-import { kindOf, redisText } from "./values.js";
+import { isBox, kindOf, redisText } from "./values.js";
 import {
   VERBATIM, badge, button, literal, loading, notice, placeholder, typed,
 } from "./widgets.js";
@@ -149,13 +149,13 @@ function liveness() {
 function row({ key, text }, index) {
   const href = keysLink({ prefix: listing.prefix, key });
   const isOpen = opened === draftId(key, false);
-  const boxed = text ? redisText(key, text, PREVIEW_CHARS) : null;
   const collection = text ? describeCollection(key, text) : null;
-  const shown = collection?.size ?? boxed ?? text;
+  const isSummary = collection && text?.startsWith('{"$summary":');
+  const shown = isSummary ? collection.size : text && (redisText(key, text) ?? text);
   const preview = shown?.slice(0, PREVIEW_CHARS).replace(/[\t\r\n]\s*/g, " ").trim();
   const facts = listing.facts.of(key);
   const type = collection?.type ?? facts?.type.replace("zset", "sorted set") ??
-    (boxed === null ? text && kindOf(text) : "string");
+    (text && (key.startsWith("redis/") && isBox(text) ? "string" : kindOf(text)));
   const base = databasePrefix(database);
   return h("li", { key },
     h("a", { id: `row-${index}`, href, "aria-current": isOpen && "true" },

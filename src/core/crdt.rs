@@ -6,10 +6,10 @@
 //! a delta-state CRDT (Almeida, Shoker and Baquero, 2018), and merging them is commutative,
 //! associative and idempotent: of two cells with one name, the larger write ID wins. Redis *shares*
 //! (one writer's total for a field) are the exception: the later first write wins, then a
-//! tombstone, and only then the larger write ID. Unlike in the textbook types, a version erases all
-//! older cells, and cells can expire. Protocol §22 has the rules. For example, if A adds 5 to a
-//! counter of 10 while B adds 3, each writes a cell of its own. Once they have exchanged these
-//! cells, both read 10 + 5 + 3 = 18.
+//! tombstone, and only then the larger write ID. A count and its reset are merged. Unlike in the
+//! textbook types, a version erases all older cells, and cells can expire. Protocol §22 has the
+//! rules. For example, if A adds 5 to a counter of 10 while B adds 3, each writes a cell of its
+//! own. Once they have exchanged these cells, both read 10 + 5 + 3 = 18.
 //!
 //! `KeyCells` has three kinds of state:
 //!
@@ -34,7 +34,8 @@
 //!   see the parts through `LiveParts`, which decides what has expired.
 //! - `plan` checks a write, given a `query`; `read` computes the value; `repair` selects the cells
 //!   for a peer; `garbage` finds what can be collected.
-//! - `key_view` and `collection` let the Redis port read and edit single parts.
+//! - `key_view` and `collection` let the Redis port read and edit single parts, and `removal`
+//!   empties a key without harm to concurrent writes.
 //! - `stored`, `packed` and `sequence` are the layouts in memory.
 
 mod collection;
@@ -49,6 +50,7 @@ mod parts;
 mod plan;
 mod query;
 mod read;
+mod removal;
 mod repair;
 mod sequence;
 mod set;
@@ -88,7 +90,7 @@ use super::clock::watermark::Watermark;
 use super::id::Key;
 use super::id::timestamp::Timestamp;
 use super::id::writer::{Member, WriteId};
-use super::write::cell::{Cell, CellChange, CellName, NameRef};
+use super::write::cell::{Cell, CellChange, CellName, NameRef, ValueType};
 use super::write::incarnation::Incarnation;
 use super::write::patch::WHOLE_BYTES_MAX;
 use super::write::{Content, Dependencies, Value, Version, Write, fingerprint};
@@ -137,8 +139,8 @@ impl KeyCells {
     ) -> Option<Timestamp> {
         let mut visible_from: Option<Timestamp> = None;
         for change in changes {
-            if let Some(cell) = change.cell().filter(|it| self.accepts(change, it)) {
-                let from = self.insert(cell.clone());
+            if let Some(cell) = self.merged(change) {
+                let from = self.insert(cell);
                 visible_from = Some(visible_from.map_or(from, |it| it.min(from)));
             }
         }
@@ -148,28 +150,24 @@ impl KeyCells {
         visible_from
     }
 
-    /// The merge rule: true if `cell` wins against the stored cell with its name, and the key's
-    /// version does not erase `cell`. The larger write ID wins, except between shares. A `Continue`
-    /// change only updates an existing cell, so it is rejected if the key has no cell with that
-    /// name.
-    fn accepts(&self, change: &CellChange, cell: &Cell) -> bool {
-        let is_later = if cell.share().is_some() {
-            // Shares (one writer's total for one field) are ordered by their first write, then
-            // tombstones last, then by write ID. A tombstone must win against all increments of its
-            // share, or the removed count would return.
-            let old = self
-                .parts
-                .as_ref()
-                .and_then(|it| it.cells().get((&cell.name).into()));
-            old.map(|it| {
-                (it.first_id(), it.is_tombstone(), it.id())
-                    < (cell.first_id(), cell.is_tombstone(), cell.id)
-            })
+    /// The merge rule: returns the cell to store for `change`, or `None` if the stored cell wins or
+    /// the key's version erases the new one. The larger write ID wins, except between counts. A
+    /// `Continue` change only updates an existing cell, so it is rejected if the key has no cell
+    /// with that name.
+    fn merged(&self, change: &CellChange) -> Option<Arc<Cell>> {
+        let cell = change.cell().filter(|it| self.incarnations.admits(it))?;
+        let is_later = if matches!(cell.name, CellName::Total(_) | CellName::Share(..)) {
+            let parts = self.parts.as_ref();
+            if let Some(old) = parts.and_then(|it| it.cells().get((&cell.name).into())) {
+                return counter::merged(old, cell);
+            }
+            None
         } else {
             self.id_of(&cell.name).map(|old| old < cell.id)
         };
-        is_later.unwrap_or(!matches!(change, CellChange::Continue(_)))
-            && self.incarnations.admits(cell)
+        is_later
+            .unwrap_or(!matches!(change, CellChange::Continue(_)))
+            .then(|| cell.clone())
     }
 
     /// Stores a cell in place of any cell with the same name. Returns the earliest time at which a
@@ -381,16 +379,18 @@ impl KeyCells {
         self.live_parts(now).map_or(0, parts::LiveParts::cell_bytes)
     }
 
-    /// Returns the nodes that have written the key's per-writer counts (totals and shares) and its
-    /// list or stream elements. In a large key, only the first cells are examined.
+    /// Returns the nodes that have written the key's list or stream elements. In a large key, only
+    /// the first cells are examined.
     pub(crate) fn contributors(&self) -> BTreeSet<Member> {
-        let is_contribution = |it: &&stored::StoredCell| {
-            let is_count = it.is_share() || matches!(it.name(), NameRef::Total(_));
-            (is_count || matches!(it.name(), NameRef::Element(..))) && !it.is_tombstone()
-        };
         let cells = self.stored_cells().take(CONTRIBUTIONS_EXAMINED_MAX);
-        let contributions = cells.filter(is_contribution);
-        contributions.map(|it| it.id().writer.member).collect()
+        let elements =
+            cells.filter(|it| matches!(it.name(), NameRef::Element(..)) && !it.is_tombstone());
+        elements.map(|it| it.id().writer.member).collect()
+    }
+
+    /// True if a PUT gives the key its value, and that value has no deadline.
+    pub(crate) fn has_lasting_version(&self) -> bool {
+        self.incarnations.lifetime().live_until() == Timestamp::MAX
     }
 
     fn stored_cells(&self) -> impl Iterator<Item = &stored::StoredCell> {
@@ -534,11 +534,11 @@ impl KeyCells {
             sum = sum.wrapping_add(parts.hidden().hash);
         }
         // Cells that a Redis string hides are taken out of the hash, because another replica may
-        // have collected them. Only the shares (per-writer increments) of the string's own
-        // incarnation stay visible.
+        // have collected them. Only the increments of the string's own incarnation stay visible.
         if let Some(leader) = self.incarnations.leader() {
             let is_unseen = |it: &&ExpiryBucket| {
-                it.sums.shares == 0 || it.key.incarnation != leader.incarnation
+                let is_count = leader.is_counter() && it.key.value_type == ValueType::Counter;
+                it.sums.shares == 0 && !is_count || it.key.incarnation != leader.incarnation
             };
             for bucket in parts
                 .buckets()

@@ -30,6 +30,7 @@ pub mod confirmations;
 pub mod election;
 pub(crate) mod history;
 pub mod home;
+pub mod hot_keys;
 mod overdue;
 pub mod publications;
 pub mod serving;

@@ -9,16 +9,31 @@
 mod assignments;
 mod key_home;
 
+use std::collections::BTreeMap;
+
 pub use self::assignments::Assignments;
 pub use self::key_home::KeyHome;
 use super::accounting::prefixes::{GlobalKeys, KeyPrefixes};
 use crate::core::accounting::databases::is_redis_key;
-use crate::core::id::Key;
+use crate::core::id::{Address, Key, Zone};
 use crate::core::store::is_cache_entry;
+
+/// The regions of a cluster, and the keys that each serves for all. A running node takes up a
+/// change of these settings, but not of the evictable or global keys in `roles`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RegionSettings {
+    /// The region of each node in the table `[regions]`. Empty without that table, and at a node
+    /// without a Redis port, whose members probably have no port either.
+    pub members: BTreeMap<Address, Zone>,
+    /// The roles of the keys.
+    pub roles: KeyRoles,
+    /// The region that serves the global keys; `None` if the settings name none.
+    pub global_site: Option<Zone>,
+}
 
 /// The settings that say, by key prefix, which keys are evictable and where their Redis commands
 /// run. The default gives no key a special role. Cheap to clone.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyRoles {
     /// The keys that a node may evict when its store is nearly full. No global key is among them.
     pub evictable: KeyPrefixes,

@@ -31,12 +31,12 @@ use futures::future::LocalBoxFuture;
 
 use crate::core::id::writer::Generation;
 use crate::core::membership::view::MemberNotes;
+use crate::core::redis::home::SiteNotes;
 use crate::core::replica::ReplicaCheckpoint;
 use crate::core::replica::durability::persistence::DiskRoom;
 use crate::core::store::{LogUsage, Store, StoreChanges};
-use crate::core::wire::relay::Takeovers;
 
-pub use self::directory::open;
+pub use self::directory::{check, open};
 pub use self::error::DiskError;
 pub use self::format_file::is_volume_entry;
 pub use self::space::margin_bytes;
@@ -84,9 +84,9 @@ pub trait Disk: fmt::Debug {
     /// room stores them once it has some.
     fn store_notes(&self, notes: MemberNotes);
 
-    /// Like [`Disk::store_notes`], for the take-overs of other sites. The future resolves once the
+    /// Like [`Disk::store_notes`], for the notes on the sites' keys. The future resolves once the
     /// disk has stored them, or has found no room.
-    fn store_takeovers(&self, takeovers: Takeovers) -> LocalBoxFuture<'static, ()>;
+    fn store_site_notes(&self, site_notes: SiteNotes) -> LocalBoxFuture<'static, ()>;
 
     /// True while the disk has no room for clients' values. The result is up to date even before
     /// the first batch is persisted, and while a batch is waiting for free space.
@@ -114,8 +114,8 @@ pub struct RecoveredState<D = Rc<dyn Disk>> {
     pub checkpoint: Option<ReplicaCheckpoint>,
     /// The last stored notes on the members; the default if there are none.
     pub notes: MemberNotes,
-    /// The last stored take-overs of other sites.
-    pub takeovers: Takeovers,
+    /// The last stored take-overs and assignments of keys.
+    pub site_notes: SiteNotes,
     /// The current version of each key.
     pub versions: Store,
 }
@@ -129,7 +129,7 @@ impl RecoveredState<DataDirectory> {
             generation: self.generation,
             checkpoint: self.checkpoint,
             notes: self.notes,
-            takeovers: self.takeovers,
+            site_notes: self.site_notes,
             versions: self.versions,
         }
     }

@@ -1,7 +1,8 @@
-//! The small files beside the log: `members` and `take-overs`. Each has the XXH3-64 hash of the
-//! rest of the file (little-endian), and then one value in postcard format. Release 0.7.0 ignores
-//! them.
+//! The small files beside the log: `members`, `take-overs` and `assignments`. Each has the XXH3-64
+//! hash of the rest of the file (little-endian), and then one value in postcard format. Release
+//! 0.7.0 ignores them.
 
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::path::Path;
 use std::{fs, io};
@@ -11,7 +12,9 @@ use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::files;
+use crate::core::id::Zone;
 use crate::core::membership::view::MemberNotes;
+use crate::core::redis::home::SiteNotes;
 use crate::core::wire::relay::Takeovers;
 
 pub(super) const MEMBERS: NotesFile<MemberNotes> = NotesFile {
@@ -20,11 +23,29 @@ pub(super) const MEMBERS: NotesFile<MemberNotes> = NotesFile {
     contents: PhantomData,
 };
 
-pub(super) const TAKEOVERS: NotesFile<Takeovers> = NotesFile {
+const TAKEOVERS: NotesFile<Takeovers> = NotesFile {
     name: "take-overs",
     loss: "unless another node of this region knows of a take-over, repeat `causet take-over`",
     contents: PhantomData,
 };
+
+const ASSIGNMENTS: NotesFile<BTreeSet<(Zone, String)>> = NotesFile {
+    name: "assignments",
+    loss: "this node does not notice keys that have moved to its region since its last run",
+    contents: PhantomData,
+};
+
+pub(super) fn read_site_notes(directory: &Path) -> SiteNotes {
+    SiteNotes {
+        takeovers: TAKEOVERS.read(directory),
+        assignments: ASSIGNMENTS.read(directory),
+    }
+}
+
+pub(super) fn write_site_notes(directory: &Path, notes: &SiteNotes) -> io::Result<()> {
+    ASSIGNMENTS.write(directory, &notes.assignments)?;
+    TAKEOVERS.write(directory, &notes.takeovers)
+}
 
 /// A file that holds one value of the type `T`, which the node's peers know too.
 pub(super) struct NotesFile<T> {
@@ -77,6 +98,14 @@ mod tests {
             .map(|(site, it)| (site.to_string(), it.has_ended))
             .collect();
         assert_eq!(states, [("east".to_owned(), false)]);
+    }
+
+    #[test]
+    fn stored_assignments_are_read() {
+        let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/assignments-1");
+        let assignments = read_site_notes(Path::new(fixture)).assignments;
+        let names = assignments.iter().map(|(site, it)| format!("{site}={it}"));
+        assert!(names.eq(["east=:global:", "east=redis/2/", "west=redis/3/"]));
     }
 
     #[test]

@@ -1,8 +1,11 @@
-//! CORS, which lets scripts in web pages from other origins call this node.
+//! CORS, which lets scripts in web pages from the allowed origins call this node, and no others.
 
 use actix_cors::Cors;
 use actix_web::http::Method;
-use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use actix_web::http::header::{
+    AUTHORIZATION, CONTENT_TYPE, HOST, ORIGIN, RETRY_AFTER, WWW_AUTHENTICATE,
+};
+use actix_web::{HttpMessage, HttpRequest};
 
 use super::request::{LAST_EVENT_ID, PREFER};
 use super::response::CAUSAL_METADATA;
@@ -39,4 +42,29 @@ pub(crate) fn allowing(origins: &[String]) -> Cors {
     origins
         .iter()
         .fold(cors, |cors, origin| cors.allowed_origin(origin))
+}
+
+/// True for a POST from a web page of an origin that is neither this node nor among `origins`. A
+/// browser sends such a request without a preflight, unless its body is declared as JSON.
+pub(super) fn is_forged(request: &HttpRequest, origins: &[String]) -> bool {
+    if request.method() != Method::POST {
+        return false;
+    }
+    let header = |name: &str| {
+        request
+            .headers()
+            .get(name)
+            .map(|it| it.to_str().unwrap_or(""))
+    };
+    let Some(origin) = header(ORIGIN.as_str()) else {
+        return false;
+    };
+    let host = origin.split_once("://").map(|it| it.1);
+    let is_own = host.is_some() && host == header(HOST.as_str())
+        || header("sec-fetch-site") == Some("same-origin");
+    let is_allowed = origins.iter().any(|it| it == origin || it == ANY_ORIGIN);
+    let is_json = request
+        .content_type()
+        .eq_ignore_ascii_case("application/json");
+    !(is_own || is_allowed || is_json)
 }

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use super::access::{self, Caller};
 use super::body::{self, BodyLimits, BodyTimeout};
 use super::connection_state::ConnectionState;
+use super::cors;
 use super::error::{AccessRefusal, ApiError};
 use super::handlers::operator;
 use super::request::{self, Request};
@@ -186,7 +187,12 @@ impl HandlerWrapper {
     }
 
     fn authorize(&self, http: &HttpRequest, shared: &SharedState) -> Result<Caller, AccessRefusal> {
-        access::authorize(self.route, http, &shared.security).inspect_err(|refusal| {
+        let caller = if cors::is_forged(http, &shared.allowed_origins) {
+            Err(AccessRefusal::ForeignOrigin)
+        } else {
+            access::authorize(self.route, http, &shared.security)
+        };
+        caller.inspect_err(|refusal| {
             if shared.refusal_log.allows(request::sender(http)) {
                 // The log line omits the path, because a client may have put its token there.
                 let method = method_label(http.method());

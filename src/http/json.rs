@@ -14,6 +14,8 @@ use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use crate::spelling::is_same_word;
+
 /// The UTF-8 byte order mark. Some programs put it at the start of every file.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -21,21 +23,33 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 const UNKNOWN_NAMES_MAX: usize = 8;
 
 /// The fields of a JSON object.
+#[derive(Debug)]
 pub(super) struct Members<'a, const N: usize> {
     /// The JSON text of each requested field, in the order requested. A missing field is `None`.
     pub(super) known: [Option<&'a RawValue>; N],
     /// The names of the first few fields that were not requested.
     pub(super) unknown: Vec<Cow<'a, str>>,
+    /// The fields that differ from a requested one only in case, `-` and `_`, each with the index
+    /// of that one.
+    variants: Vec<(Cow<'a, str>, usize)>,
 }
 
 impl<const N: usize> Members<'_, N> {
     const NONE: Self = Self {
         known: [None; N],
         unknown: Vec::new(),
+        variants: Vec::new(),
     };
 }
 
 impl<'a, const N: usize> Members<'a, N> {
+    /// Returns the name under which the object has the requested field `index`, if it lacks the
+    /// field under the right name.
+    pub(super) fn variant_of(&self, index: usize) -> Option<&str> {
+        let variant = self.variants.iter().find(|it| it.1 == index)?;
+        self.known[index].is_none().then_some(&variant.0)
+    }
+
     /// Returns the requested fields, or an error message if the object has any other field. `names`
     /// lists the requested fields for that message.
     pub(super) fn only_known(
@@ -51,6 +65,11 @@ impl<'a, const N: usize> Members<'a, N> {
         };
         (self.unknown.first()).map_or(Ok(self.known), |name| Err(explain(name)))
     }
+}
+
+/// Returns the error message for the field `wrong`, which is a variant of the name `right`.
+pub(super) fn misspelled(wrong: &str, right: &str) -> String {
+    format!("unknown member {}; did you mean {right:?}?", quoted(wrong))
 }
 
 /// Returns the first 50 characters of a client's text in quotes, for an error message.
@@ -181,6 +200,12 @@ impl<'de, const N: usize> Visitor<'de> for MembersVisitor<N> {
             match self.names.iter().position(|known| *known == name) {
                 None => {
                     map.next_value::<IgnoredAny>()?;
+                    let meant = self.names.iter().position(|it| is_same_word(it, &name));
+                    if let Some(index) = meant
+                        && members.variants.iter().all(|it| it.1 != index)
+                    {
+                        members.variants.push((name.clone(), index));
+                    }
                     if members.unknown.len() < UNKNOWN_NAMES_MAX {
                         members.unknown.push(name);
                     }

@@ -1,7 +1,6 @@
 //! Defines the [`Request`] that handlers receive. Also parses the headers and body fields that
 //! several routes share.
 
-use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::net::IpAddr;
 
@@ -13,14 +12,15 @@ use serde_json::value::RawValue;
 
 use super::access::Caller;
 use super::error::ApiError;
-use super::json;
+use super::json::{self, Members};
 use super::response::{self, CAUSAL_METADATA, JsonParts};
 use super::state::SharedState;
 use crate::budget::Reservation;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::WriterCaps;
-use crate::core::wire::forward::InvalidRequest;
+use crate::core::wire::forward::{InvalidRequest, KvsMethod};
 use crate::service::{NodeHandle, RequestContext, Router, ServiceError, availability};
+use crate::spelling::is_same_word;
 
 /// The header for a client's preferences (RFC 7240).
 pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
@@ -72,12 +72,12 @@ impl Request<'_> {
 
     /// Splits the body into its JSON fields. The error explains why the body is not a JSON object.
     ///
-    /// A misspelled field name would silently cost the client a guarantee. Contract §2 requires
-    /// that unknown fields are ignored, so a likely typo only causes a warning in the log and the
-    /// response.
+    /// A misspelled field name would silently cost the client a guarantee. The caller refuses the
+    /// [certain cases](ClientBody::check_names). Contract §2 requires that other unknown fields are
+    /// ignored, so a likely typo only causes a warning in the log and the response.
     pub(super) fn client_body(&self) -> Result<ClientBody<'_>, String> {
         let body = ClientBody::parse(&self.body)?;
-        if !body.unknown_names.is_empty()
+        if !body.members.unknown.is_empty()
             && let Some((wrong, right)) = body.misspelling(self.has_metadata_header())
         {
             if self.shared.misspelled_metadata_log.allows(self.sender()) {
@@ -229,6 +229,26 @@ pub(super) const METADATA_MEMBER: &str = "causal-metadata";
 /// known name's length divided by this number.
 const CHARS_PER_TYPO: usize = 6;
 
+/// The fields of a `/kvs` request: first those of a GET, a PUT or a DELETE, and then those that only
+/// other writes have. A patch's `id` is not among them, because many programs add one of their own.
+const NAMES: [&str; 15] = [
+    "value",
+    METADATA_MEMBER,
+    "ttl",
+    "if-unchanged",
+    "force",
+    "expire",
+    "if-exists",
+    "increment",
+    "fields",
+    "add",
+    "remove",
+    "list",
+    "stream",
+    "delete",
+    "room",
+];
+
 /// The fields of a `/kvs` request body, as unparsed JSON text. A missing field is `None`.
 #[derive(Debug)]
 pub(super) struct ClientBody<'a> {
@@ -239,17 +259,14 @@ pub(super) struct ClientBody<'a> {
     pub(super) ttl: Option<&'a RawValue>,
     pub(super) if_unchanged: Option<&'a RawValue>,
     pub(super) force: Option<&'a RawValue>,
-    unknown_names: Vec<Cow<'a, str>>,
+    members: Members<'a, { NAMES.len() }>,
 }
 
 impl<'a> ClientBody<'a> {
     /// Splits a body into its fields. The error explains why the body is not a JSON object.
     fn parse(body: &'a Bytes) -> Result<Self, String> {
-        let members = json::members(
-            body,
-            ["value", METADATA_MEMBER, "ttl", "if-unchanged", "force"],
-        )?;
-        let [value, metadata, ttl, if_unchanged, force] = members.known;
+        let members = json::members(body, NAMES)?;
+        let [value, metadata, ttl, if_unchanged, force, ..] = members.known;
         Ok(Self {
             buffer: body,
             value,
@@ -257,8 +274,35 @@ impl<'a> ClientBody<'a> {
             ttl,
             if_unchanged,
             force,
-            unknown_names: members.unknown,
+            members,
         })
+    }
+
+    /// Refuses a variant of a field that `method` takes, such as `causalMetadata`, and a field of
+    /// another kind of write, such as `expire` in a PUT (contract §2).
+    pub(super) fn check_names(&self, method: KvsMethod) -> Result<(), ApiError> {
+        let (own, kind): (&[&str], _) = match method {
+            KvsMethod::Get => (&[METADATA_MEMBER], None),
+            KvsMethod::Put => (&[METADATA_MEMBER, "ttl", "if-unchanged"], Some("PUT")),
+            KvsMethod::Delete => (&[METADATA_MEMBER, "if-unchanged", "force"], Some("DELETE")),
+        };
+        for (index, name) in NAMES.into_iter().enumerate() {
+            let variant = self.members.variant_of(index);
+            let is_set = self.members.known[index].is_some_and(|it| it.get() != "null");
+            let detail = match (variant, kind) {
+                // A PUT without a value has its own error, and a DELETE loses nothing by one.
+                _ if name == "value" => continue,
+                (None, _) if !is_set || own.contains(&name) => continue,
+                (Some(wrong), _) if own.contains(&name) => json::misspelled(wrong, name),
+                (_, Some(kind)) => format!(
+                    "a {kind} has no member {name:?}; it takes {}",
+                    own.join(", ")
+                ),
+                (_, None) => continue,
+            };
+            return Err(ApiError::MistakenMember(detail));
+        }
+        Ok(())
     }
 
     /// Returns an unknown field name that is probably a typo for a missing field, and the correct
@@ -270,15 +314,14 @@ impl<'a> ClientBody<'a> {
                 self.metadata.is_some() || has_metadata_header,
             ),
             ("if-unchanged", self.if_unchanged.is_some()),
-            ("ttl", self.ttl.is_some()),
-            ("force", self.force.is_some()),
         ];
         let mut absent = members.into_iter().filter(|(_, is_present)| !is_present);
         absent.find_map(|(member, _)| {
             let typos_max = member.len() / CHARS_PER_TYPO;
-            let mut names = self.unknown_names.iter().map(AsRef::as_ref);
+            let mut names = self.members.unknown.iter().map(AsRef::as_ref);
             let name = names.find(|name: &&str| {
-                name.len().abs_diff(member.len()) <= typos_max
+                !is_same_word(name, member)
+                    && name.len().abs_diff(member.len()) <= typos_max
                     && strsim::osa_distance(&name.to_lowercase(), member) <= typos_max
             });
             Some((name?, member))

@@ -37,7 +37,7 @@ pub(super) const RESPONSES: &[(&str, &str, &str)] = &[
     ("/shard/key-count", "GET", "200 401 403 404 503"),
     ("/shard/add-member", "PUT", "200 400 401 403 404 503"),
     ("/status", "GET", "200 401 403 503"),
-    ("/redis", "GET", "200 401 403 503"),
+    ("/redis", "GET", "200 400 401 403 503"),
     ("/redis/take-over", "PUT", "200 400 401 403 409 503"),
     ("/redis/promote", "PUT", "200 401 403 409 503"),
     ("/redis/resume", "PUT", "200 401 403 409 503"),

@@ -6,12 +6,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use tokio::sync::{Mutex, Semaphore};
 
 use super::shedding::{LoadDecision, Shedder};
 use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::Limits;
 use crate::core::accounting::prefixes::KeyPrefixes;
+use crate::core::redis::hot_keys::KeyTally;
 use crate::core::request::ClientRefusal;
 use crate::metrics::{Metrics, Unlabelled};
 use crate::security::Security;
@@ -33,6 +35,9 @@ pub(crate) trait RedisActivity: Debug + Send + Sync + 'static {
     /// Describes the Redis port's commands and clients. Omits the keys for which `may_see` is
     /// false.
     fn report(&self, metrics: &Metrics, may_see: &dyn Fn(&str) -> bool) -> serde_json::Value;
+
+    /// Counts the uses of keys for `duration`. Returns `None` at once if too many counts run.
+    fn sample(&self, duration: Duration) -> LocalBoxFuture<'_, Option<KeyTally>>;
 }
 
 /// Limits and counters that all HTTP workers of one node share. Clones refer to the same counters.
@@ -41,6 +46,8 @@ pub struct SharedState {
     pub(super) limits: Limits,
     pub(crate) security: Security,
     pub(super) evictable: KeyPrefixes,
+    /// The origins of the web pages that may use this node.
+    pub(crate) allowed_origins: Arc<[String]>,
     /// The size limit for the body of a request from another node, in bytes.
     pub(super) peer_body_max: usize,
     // Clients and peers have separate budgets, so that neither can starve the other.
@@ -73,6 +80,7 @@ impl SharedState {
             limits,
             security: Security::default(),
             evictable: KeyPrefixes::default(),
+            allowed_origins: Arc::default(),
             peer_body_max,
             client_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
             peer_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),

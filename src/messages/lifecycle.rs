@@ -1,10 +1,15 @@
 //! Messages about the state of the whole node, which several actors handle.
 
 use crate::core::accounting::memory::MemoryUse;
+use crate::core::roles::RegionSettings;
 
 /// Node → `Store` and `Causality`: the resident memory of the process has been measured.
 #[derive(Debug, Clone, Copy)]
 pub struct MemoryMeasured(pub MemoryUse);
+
+/// Node → `Store`, `View` and `Site`: the configuration file has new settings for the regions.
+#[derive(Debug, Clone)]
+pub struct RegionsConfigured(pub RegionSettings);
 
 /// Node → every actor: stops the actor at once and leaves its requests unanswered, as a crash
 /// would. Actors keep each other alive by holding channels to each other, so they never stop

@@ -6,10 +6,10 @@ use crate::config::Settings;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::view::MemberNotes;
+use crate::core::redis::home::SiteNotes;
 use crate::core::replica::ReplicaCheckpoint;
 use crate::core::sharding::map::MapOrigin;
 use crate::core::store::Store;
-use crate::core::wire::relay::Takeovers;
 use crate::disk::{Disk, RecoveredState};
 
 /// The state that the actors start with: recovered from a previous run, or empty.
@@ -22,7 +22,7 @@ pub(super) struct InitialState {
     pub(super) previous_identity: Option<(Member, Generation)>,
     pub(super) checkpoint: Option<ReplicaCheckpoint>,
     pub(super) notes: MemberNotes,
-    pub(super) takeovers: Takeovers,
+    pub(super) site_notes: SiteNotes,
     pub(super) versions: Store,
     pub(super) disk: Option<Rc<dyn Disk>>,
     /// The ID of the data directory. `None` if the node keeps no data on disk.
@@ -65,7 +65,7 @@ impl InitialState {
         Self {
             checkpoint: recovered.checkpoint,
             notes: recovered.notes,
-            takeovers: recovered.takeovers,
+            site_notes: recovered.site_notes,
             versions: recovered.versions,
             disk: Some(recovered.disk),
             directory_id: Some(recovered.directory_id),
@@ -83,7 +83,7 @@ impl InitialState {
             previous_identity: None,
             checkpoint: None,
             notes: MemberNotes::default(),
-            takeovers: Takeovers::new(),
+            site_notes: SiteNotes::default(),
             versions: Store::default(),
             disk: None,
             directory_id: None,

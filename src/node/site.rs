@@ -10,9 +10,9 @@ use tokio::sync::mpsc;
 use super::{Node, turns};
 use crate::actors::site::{Site, SiteParts};
 use crate::config::Settings;
-use crate::core::redis::home::{Homes, Scope};
+use crate::core::redis::home::{Homes, Scope, SiteNotes};
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::relay::{SiteMember, Takeovers};
+use crate::core::wire::relay::SiteMember;
 use crate::messages::causality::{AwaitWrites, ReadHealth};
 use crate::messages::mailbox::{Edge, MailboxDepth};
 use crate::messages::peers::RelayOpened;
@@ -30,7 +30,7 @@ pub(super) struct SiteInputs {
     pub(super) topology: SharedValue<Topology>,
     pub(super) read_health: Edge<ReadHealth>,
     pub(super) await_writes: Edge<AwaitWrites>,
-    pub(super) takeovers: Takeovers,
+    pub(super) site_notes: SiteNotes,
 }
 
 /// A `Site` actor that has an address, and has not started.
@@ -44,12 +44,12 @@ pub(super) struct PendingSite {
 impl PendingSite {
     /// Creates the actor's address and handle. Returns `None` if the node has no Redis port.
     pub(super) fn new(settings: &Settings, clock: LeaseClock) -> Option<Self> {
-        let homes = Homes::new(
+        let mut homes = Homes::new(
             settings.address,
             member(settings)?,
             settings.replication.link_break_ms,
-        )
-        .with_keys(&settings.key_roles(), settings.redis_global_site.clone());
+        );
+        homes.configure(&settings.regions());
         let context = Context::<Site>::new();
         let depth = MailboxDepth::with_limit(settings.limits.mailbox_max);
         let handle = SiteHandle {
@@ -91,7 +91,7 @@ impl PendingSite {
             await_writes: inputs.await_writes,
             port: port.join_site(router),
             disk: node.disk.clone(),
-            takeovers: inputs.takeovers,
+            site_notes: inputs.site_notes,
             clock: self.handle.clock,
             seed: node.seed,
             scopes: self.scopes,
@@ -103,6 +103,7 @@ impl PendingSite {
             Site::new(parts, inputs.connections),
             metrics,
         );
+        (node.regions_configured.borrow_mut()).push(Edge::new(&address, &self.depth));
         node.halt
             .borrow_mut()
             .push(Edge::new(&address, &self.depth));

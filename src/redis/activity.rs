@@ -68,7 +68,7 @@ impl ActivityReport {
         clients.truncate(CLIENTS_MAX);
         clients.sort_unstable_by_key(|it| it.id);
         let slow = port.slow_log.latest(SlowLog::LENGTH_MAX);
-        let roles = &port.site.roles;
+        let roles = port.site.roles();
         let assigned = roles.assignments.prefixes();
         let queue_prefixes = assigned
             .iter()

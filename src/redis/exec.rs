@@ -4,6 +4,8 @@
 //! a pipeline) or a transaction, takes the locks on its keys, and executes it. A script is one
 //! command, whose calls go through [`Executor::call`] like the commands of a transaction. A script
 //! or a transaction runs as a [`group`], whose writes are stored and applied together.
+//!
+//! Nothing here repeats a command: one that has had no effect returns its error to `dispatch`.
 
 mod carried_expiry;
 pub(crate) mod command;
@@ -13,11 +15,12 @@ mod listed;
 pub(crate) mod origin;
 pub(crate) mod queue;
 pub(crate) mod report;
-mod room;
+pub(crate) mod room;
 pub(crate) mod route;
 mod runs;
 pub(crate) mod script;
 pub(crate) mod seating;
+mod step_retry;
 pub(crate) mod transaction;
 
 use std::cell::OnceCell;
@@ -26,9 +29,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter};
-use rand::RngExt;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use self::command::Command;
 use self::group::GroupRun;
@@ -36,6 +38,7 @@ use self::key_locks::{KeyLockGuard, KeyLockKind, KeyLocks};
 use self::origin::Origin;
 use self::queue::CommandQueue;
 use self::runs::Run;
+use self::step_retry::StepRetry;
 use self::transaction::Transaction;
 use super::commands::call::{Call, Outcome};
 use super::commands::context::{Context, NextExpiry};
@@ -49,21 +52,14 @@ use super::state::PortState;
 use super::state::client::ClientState;
 use super::state::held::HeldReplies;
 use super::state::pace::Pace;
+use super::state::read_keys::ReadKeys;
 use super::state::usage::Usage;
 use super::state::watches::Watches;
 use crate::core::Millis;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::roles::KeyHome;
 use crate::metrics::{Metrics, Unlabelled};
-use crate::redis::random;
 use crate::service::{Caller, NodeSession, Router, StepCause};
-
-/// A command is retried for this long while its key keeps changing, or while it finds no memory.
-const REPEAT_TIME: Duration = Duration::from_secs(3);
-
-/// The pause before the first retry of a command that has found no memory. Each further pause is
-/// twice as long.
-const ROOM_PAUSE: Duration = Duration::from_millis(2);
 
 /// After so long a wait for a key, the command's client may have timed out and sent it again.
 const LONG_WAIT_MS: Millis = 500;
@@ -138,6 +134,9 @@ pub(crate) enum Execution {
     /// This many of the queue's commands have not run, because the [`Diversion`] has chosen the
     /// owner at this address for them.
     Diverted(usize, Address, DiversionCause),
+    /// A batch has failed without an effect. Its commands will run one by one, so that each gets
+    /// its own error.
+    Separated,
 }
 
 /// The commands that run under one acquisition of key locks.
@@ -241,8 +240,10 @@ impl Executor {
             pace: Pace::new(&self.long_work),
             caller,
             key_home: KeyHome::Site,
+            has_job_credit: false,
             counts_lookups: false,
             watches: Watches::new(&port.bodies),
+            read_keys: ReadKeys::default(),
             script: None,
             listings: None,
             subscriber: None,
@@ -270,26 +271,23 @@ impl Executor {
         origin: Origin<'_>,
         diversion: Diversion,
     ) -> CommandResult<Execution> {
-        loop {
-            let unit = match transaction {
-                Some(transaction) => Unit::Transaction(transaction, queue.first()),
-                None => Run::at_start_of(queue.together(), context).map_or(
-                    Unit::Command(queue.first(), queue.together().get(1)),
-                    Unit::Run,
-                ),
-            };
-            context.caller.may_start_again = true;
-            let result = self.execute_unit(context, unit, origin, diversion).await;
-            context.caller.may_start_again = false;
-            context.caller.pin = None;
-            match (unit, result) {
-                // The commands of a failed batch are retried one by one, so that each gets its own
-                // error.
-                (Unit::Run(run), Err(_) | Ok(Execution::Done(Answered { count: 0, .. }))) => {
-                    queue.separate(run.commands.len());
-                }
-                (_, result) => return result,
+        let unit = match transaction {
+            Some(transaction) => Unit::Transaction(transaction, queue.first()),
+            None => Run::at_start_of(queue.together(), context).map_or(
+                Unit::Command(queue.first(), queue.together().get(1)),
+                Unit::Run,
+            ),
+        };
+        context.caller.may_start_again = true;
+        let result = self.execute_unit(context, unit, origin, diversion).await;
+        context.caller.may_start_again = false;
+        context.caller.pin = None;
+        match (unit, result) {
+            (Unit::Run(run), Err(_) | Ok(Execution::Done(Answered { count: 0, .. }))) => {
+                queue.separate(run.commands.len());
+                Ok(Execution::Separated)
             }
+            (_, result) => result,
         }
     }
 
@@ -413,36 +411,46 @@ impl Executor {
         Ok(())
     }
 
-    /// Calls the handler of a command that has passed its checks and holds its key locks. Retries
-    /// as long as the command's key keeps changing or memory is short. After an error, the output
-    /// has no reply.
+    /// Calls the handler of a command that has passed its checks and holds its key locks. After
+    /// an error, the output has no reply.
     async fn call(
         &self,
         context: &mut Context<'_>,
         command: &Command,
         within: Within<'_>,
     ) -> CommandResult<Outcome> {
-        self.count(command);
         if let Some(time) = self.simulated_time(command) {
             Box::pin(sleep(time)).await;
         }
         context.counts_lookups = command.spec().counts_lookups(command.usage);
         let start = context.out.mark();
-        let mut repeats = Repeats::default();
         // A script's calls have had no check yet. Its later writes must not fail for this reason.
         if context.script.is_some() && !context.has_had_effect() {
             command.check_replicas(context)?;
         }
         command.mark_writes(context);
-        loop {
+        if context.caller.group.is_some() {
+            context.read_keys.add(command.read_keys());
+        }
+        let mut retry = StepRetry::default();
+        let result = loop {
             let result = self.attempt(context, command, within).await;
             command.check_reads(context);
             let Err(error) = result else {
-                return result;
+                break result;
             };
             context.out.rewind(start);
-            Box::pin(repeats.pause(error)).await?;
+            if !context.has_had_effect() {
+                break Err(error);
+            }
+            if let Err(error) = Box::pin(retry.wait(context, error)).await {
+                break Err(error);
+            }
+        };
+        if !result.as_ref().is_err_and(CommandError::is_restart) {
+            self.count(command);
         }
+        result
     }
 
     /// Returns the virtual time that a command takes in the simulator; `None` on a real node.
@@ -522,33 +530,5 @@ impl Executor {
         });
         shares.inc_by(share_us);
         latency.observe(Duration::from_micros(duration_us).as_secs_f64());
-    }
-}
-
-/// The retry state of one command: its deadline and its exponential backoff.
-#[derive(Debug, Default)]
-struct Repeats {
-    /// The time at which retries stop; `None` until the first failure.
-    deadline: Option<Instant>,
-    pauses: u32,
-}
-
-impl Repeats {
-    /// Waits until the next attempt. Fails if `error` allows no retry, or the time is up.
-    async fn pause(&mut self, error: CommandError) -> CommandResult {
-        if !matches!(error, CommandError::Changed | CommandError::NoRoom) {
-            return Err(error);
-        }
-        let now = Instant::now();
-        let pause = ROOM_PAUSE * (1 << self.pauses);
-        if now + pause >= *self.deadline.get_or_insert(now + REPEAT_TIME) {
-            return Err(CommandError::Persistent(error.into()));
-        }
-        if error == CommandError::NoRoom {
-            // The jitter keeps commands that compete for memory from retrying together.
-            sleep(pause.mul_f64(random::with(|it| it.random_range(0.5..1.0)))).await;
-            self.pauses += 1;
-        }
-        Ok(())
     }
 }

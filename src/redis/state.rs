@@ -9,10 +9,14 @@ pub(crate) mod foreign_watches;
 pub(crate) mod hazards;
 pub(crate) mod held;
 pub(crate) mod home_link;
+pub(crate) mod job_credit;
 pub(crate) mod job_databases;
+pub(crate) mod key_samples;
 pub(crate) mod listings;
 pub(crate) mod long_groups;
 pub(crate) mod pace;
+pub(crate) mod read_keys;
+mod refused_names;
 pub(crate) mod shutdown;
 pub(crate) mod site;
 pub(crate) mod slow_log;
@@ -29,8 +33,10 @@ use std::time::Duration;
 
 use self::clients::ClientRegistry;
 use self::delegated::DelegatedHistories;
+use self::key_samples::KeySamples;
 use self::long_groups::LongGroups;
 use self::pace::CommandTimer;
+use self::refused_names::RefusedNames;
 use self::shutdown::Shutdown;
 use self::site::SiteState;
 use self::slow_log::SlowLog;
@@ -42,7 +48,7 @@ use super::resp::parser::RequestLimits;
 use super::resp::request::ARGUMENT_WEIGHT;
 use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::{Limits, Settings};
-use crate::core::roles::KeyRoles;
+use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::redis::random;
 use crate::security::Security;
 use crate::service::site::SiteHandle;
@@ -59,7 +65,7 @@ const ITEMS_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct PortState {
     pub(crate) limits: Limits,
-    pub(crate) roles: KeyRoles,
+    pub(crate) evictable: KeyPrefixes,
     pub(crate) site: SiteState,
     pub(crate) has_directory: bool,
     pub(crate) security: Security,
@@ -79,6 +85,8 @@ pub(crate) struct PortState {
     pub(crate) statistics: Statistics,
     pub(crate) clients: ClientRegistry,
     pub(crate) slow_log: SlowLog,
+    pub(crate) key_samples: KeySamples,
+    pub(crate) refused_names: RefusedNames,
     /// Identifies this process. This number differs from that of each earlier process at this
     /// address.
     pub(crate) run: u64,
@@ -103,7 +111,7 @@ impl PortState {
         let uptime = Uptime::starting();
         Self {
             limits: settings.limits,
-            roles: settings.key_roles(),
+            evictable: settings.key_roles().evictable,
             site: SiteState::new(site, settings, run),
             has_directory: settings.storage.data_dir.is_some(),
             security,
@@ -121,6 +129,8 @@ impl PortState {
             statistics: Statistics::default(),
             clients: ClientRegistry::default(),
             slow_log: SlowLog::default(),
+            key_samples: KeySamples::default(),
+            refused_names: RefusedNames::default(),
             run,
             shutdown: Shutdown::default(),
             command_timer: OnceLock::new(),

@@ -19,6 +19,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
+use rustls::client::verify_server_name;
+use rustls::pki_types::ServerName;
+use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 
 pub use self::authority::{Authority, IssueError, Issued};
@@ -79,6 +82,13 @@ impl Certificate {
     /// Returns the host names and IP addresses for which the certificate is valid.
     pub fn hosts(&self) -> Vec<String> {
         self.chain[0].hosts()
+    }
+
+    /// True if the certificate is valid for `host`, a host name or an IP address.
+    pub fn covers(&self, host: &str) -> bool {
+        let name = ServerName::try_from(host).ok();
+        let parsed = ParsedCertificate::try_from(&self.chain[0].der).ok();
+        (parsed.zip(name)).is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
     }
 
     /// Checks that this certificate may replace `in_use` at the Unix time `now`.

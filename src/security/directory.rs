@@ -21,7 +21,7 @@ use crate::time::{SystemClock, WallClock};
 
 /// Every certificate is valid for these hosts, so that clients can connect through a container's
 /// published port.
-const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+pub const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
@@ -100,7 +100,7 @@ impl CredentialsDirectory {
             write_failure(&FileSource::new("the directory", &self.path), &error)
         })?;
         if is_missing(&self.secret) {
-            self.write(&self.secret, &(secret::generate() + "\n"), PRIVATE)?;
+            write(&self.secret, &(secret::generate() + "\n"), PRIVATE)?;
         }
         // Create an authority only if none of the TLS files exists. Otherwise clients may already
         // trust an earlier authority, and would refuse the certificates of a new authority.
@@ -112,8 +112,8 @@ impl CredentialsDirectory {
         ];
         if tls.into_iter().all(is_missing) {
             let authority = Authority::create(now())?;
-            self.write(&self.authority_key, &authority.key, PRIVATE)?;
-            self.write(&self.authority, &authority.certificate, PUBLIC)?;
+            write(&self.authority_key, &authority.key, PRIVATE)?;
+            write(&self.authority, &authority.certificate, PUBLIC)?;
         }
         if is_missing(&self.certificate) {
             self.issue(hosts)?;
@@ -135,6 +135,15 @@ impl CredentialsDirectory {
         self.issue(&[&self.read_certificate()?.hosts(), hosts].concat())
     }
 
+    /// True if the directory has an authority with which [`Self::set_hosts`] can sign.
+    pub fn has_authority(&self) -> bool {
+        self.read_authority().is_ok()
+    }
+
+    fn read_authority(&self) -> Result<Authority, FileError> {
+        Authority::parse(&self.authority.read()?, &self.authority_key.read()?)
+    }
+
     /// Reads the certificate and its key.
     ///
     /// # Errors
@@ -143,44 +152,63 @@ impl CredentialsDirectory {
         Certificate::parse(&self.certificate.read()?, &self.key.read()?)
     }
 
+    /// Replaces the certificate by one for `hosts` and for this machine's loopback names. The key
+    /// stays, so that the two files match at every moment.
+    ///
+    /// # Errors
+    /// [`DirectoryError`] if the authority or the key is unusable, or the file cannot be written.
+    pub fn set_hosts(&self, hosts: &[String]) -> Result<(), DirectoryError> {
+        let key = self.key.read()?;
+        let issued = (self.read_authority()?).reissue(key.text(), &with_local(hosts), now())?;
+        Ok(write(&self.certificate, &issued.certificate, PUBLIC)?)
+    }
+
     fn issue(&self, hosts: &[String]) -> Result<(), DirectoryError> {
-        let authority = Authority::parse(&self.authority.read()?, &self.authority_key.read()?)?;
-        let mut hosts = [hosts, &LOCAL_HOSTS.map(str::to_owned)].concat();
-        hosts.sort_unstable();
-        hosts.dedup();
-        let issued = authority.issue(&hosts, now())?;
-        self.write(&self.key, &issued.key, PRIVATE)?;
-        Ok(self.write(&self.certificate, &issued.certificate, PUBLIC)?)
+        let issued = self.read_authority()?.issue(&with_local(hosts), now())?;
+        write(&self.key, &issued.key, PRIVATE)?;
+        Ok(write(&self.certificate, &issued.certificate, PUBLIC)?)
     }
 
     fn create_tokens(&self) -> Result<(), FileError> {
         let token = tokens::add(&self.tokens, "admin", Grants::all())?;
-        let written = self.write(&self.admin_token, &(token + "\n"), PRIVATE);
+        let written = write(&self.admin_token, &(token + "\n"), PRIVATE);
         // If the admin token was not saved, remove the tokens file. The next attempt then creates a
         // new token, instead of keeping the entry of the lost token.
         written.inspect_err(|_| drop(fs::remove_file(self.tokens.path())))
     }
+}
 
-    /// Writes `file` atomically. A new file gets `mode`. A replaced file keeps its owner and mode,
-    /// so its readers keep access.
-    fn write(&self, file: &FileSource, text: &str, mode: u32) -> Result<(), FileError> {
-        let write = || {
-            let mut next = NamedTempFile::new_in(&self.path)?;
-            next.write_all(text.as_bytes())?;
-            let permissions = match file.path().metadata() {
-                Ok(old) => {
-                    fchown(&next, Some(old.uid()), Some(old.gid()))?;
-                    old.permissions()
-                }
-                Err(_) => Permissions::from_mode(mode),
-            };
-            next.as_file().set_permissions(permissions)?;
-            next.as_file().sync_all()?;
-            next.persist(file.path())?;
-            fs::File::open(&self.path)?.sync_all()
-        };
-        write().map_err(|error| write_failure(file, &error))
-    }
+fn with_local(hosts: &[String]) -> Vec<String> {
+    let mut hosts = [hosts, &LOCAL_HOSTS.map(str::to_owned)].concat();
+    hosts.sort_unstable();
+    hosts.dedup();
+    hosts
+}
+
+fn write(file: &FileSource, text: &str, mode: u32) -> Result<(), FileError> {
+    replace_file(file.path(), text, mode).map_err(|error| write_failure(file, &error))
+}
+
+/// Writes the file at `path` atomically. A new file gets `mode`. A replaced file keeps its owner
+/// and mode, so its readers keep access.
+///
+/// # Errors
+/// If the file or its directory cannot be written. The file is then unchanged.
+pub fn replace_file(path: &Path, text: &str, mode: u32) -> io::Result<()> {
+    let directory = Path::new(".").join(path).with_file_name("");
+    let mut next = NamedTempFile::new_in(&directory)?;
+    next.write_all(text.as_bytes())?;
+    let permissions = match path.metadata() {
+        Ok(old) => {
+            fchown(&next, Some(old.uid()), Some(old.gid()))?;
+            old.permissions()
+        }
+        Err(_) => Permissions::from_mode(mode),
+    };
+    next.as_file().set_permissions(permissions)?;
+    next.as_file().sync_all()?;
+    next.persist(path)?;
+    fs::File::open(directory)?.sync_all()
 }
 
 /// True only if nothing exists at the path. False for an unreadable file or a dangling link.

@@ -26,6 +26,8 @@ pub struct FileSource {
 pub struct TextFile {
     source: FileSource,
     text: String,
+    /// Set if the file is not text, so that `text` has only its readable parts.
+    defect: Option<FileError>,
 }
 
 /// The reason why a credentials file cannot be used. Nothing in the file was applied.
@@ -59,15 +61,17 @@ impl FileSource {
     /// # Errors
     /// [`FileError`] if the file is unreadable, too large, or not text.
     pub fn read(&self) -> Result<TextFile, FileError> {
-        self.read_from(File::open(&self.path))
+        let file = self.read_from(File::open(&self.path))?;
+        file.defect().map_or(Ok(file), Err)
     }
 
-    /// Reads the file like [`Self::read`], but never waits for the writer of a pipe.
+    /// Reads the file like [`Self::read`], but never waits for the writer of a pipe. Of a file that
+    /// is not text, it returns the readable parts, with a [defect](TextFile::defect).
     ///
     /// # Errors
-    /// [`FileError`] in the same cases as [`Self::read`], and also if the path names a pipe or a
+    /// [`FileError`] if the file is unreadable or too large, or if the path names a pipe or a
     /// device.
-    pub fn read_regular(&self) -> Result<TextFile, FileError> {
+    pub(super) fn read_regular(&self) -> Result<TextFile, FileError> {
         if (self.path.metadata()).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
             return Err(self.error("this is not a regular file"));
         }
@@ -90,15 +94,22 @@ impl FileSource {
         let text = encoding::decode(&bytes)
             .ok()
             .filter(|it| !it.contains('\0'));
-        let text = text.ok_or_else(|| self.error(why_not_text(&bytes)))?;
-        Ok(self.with_text(text))
+        Ok(match text {
+            Some(text) => self.with_text(text),
+            None => TextFile {
+                defect: Some(self.error(why_not_text(&bytes))),
+                ..self.with_text(String::from_utf8_lossy(&bytes))
+            },
+        })
     }
 
     /// Returns `text` as the contents of this file.
     pub fn with_text(&self, text: impl Into<String>) -> TextFile {
-        let source = self.clone();
-        let text = text.into();
-        TextFile { source, text }
+        TextFile {
+            source: self.clone(),
+            text: text.into(),
+            defect: None,
+        }
     }
 
     /// Returns an error about the file as a whole.
@@ -142,6 +153,11 @@ fn read_failure(error: &io::Error) -> String {
 }
 
 impl TextFile {
+    /// Returns the reason why the file is not text.
+    pub(super) fn defect(&self) -> Option<FileError> {
+        self.defect.clone()
+    }
+
     /// Returns the file that the text came from.
     pub fn source(&self) -> &FileSource {
         &self.source

@@ -5,7 +5,8 @@
 //! updates a mount.
 //!
 //! New contents count only once two polls in a row have read them, so a file that is being written
-//! is not taken for a complete, shorter file. Invalid contents leave the last good value in use.
+//! is not taken for a complete, shorter file. Invalid contents leave the last good value in use,
+//! unless a part of them is valid by itself.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,7 +56,8 @@ impl<T> Reloaded<T> {
         self.value.borrow_and_update().clone()
     }
 
-    /// True while the files are invalid, so that the value comes from the files' earlier contents.
+    /// True while the files are invalid, so that the value comes from their earlier contents, or
+    /// from their valid part.
     pub fn is_outdated(&self) -> bool {
         self.is_outdated.load(Ordering::Relaxed)
     }
@@ -69,6 +71,9 @@ impl<T> Clone for Reloaded<T> {
         }
     }
 }
+
+/// The valid part of some files, and their first defect.
+type Parsed<T> = (T, Option<FileError>);
 
 /// Polls the files of several [`Reloaded`] values.
 #[derive(Default)]
@@ -108,8 +113,39 @@ impl Reloader {
         parse: impl Fn(&[TextFile; N]) -> Result<T, FileError> + Send + 'static,
         check: impl Fn(&T, &T) -> Result<(), FileError> + Send + 'static,
     ) -> Result<Reloaded<T>, FileError> {
+        let parse = move |files: &[TextFile; N]| match files.iter().find_map(TextFile::defect) {
+            Some(defect) => Err(defect),
+            None => Ok((parse(files)?, None)),
+        };
+        self.follow_files(sources, parse, check)
+    }
+
+    /// Like [`Self::follow`], for files whose valid part takes effect despite a defect elsewhere.
+    /// `parse` returns that part, and the defect if there is one.
+    ///
+    /// # Errors
+    /// [`FileError`] if the present contents are unreadable or have a defect.
+    pub fn follow_in_part<T: Send + Sync + 'static, const N: usize>(
+        &mut self,
+        sources: [FileSource; N],
+        parse: impl Fn(&[TextFile; N]) -> Parsed<T> + Send + 'static,
+    ) -> Result<Reloaded<T>, FileError> {
+        let parse = move |files: &[TextFile; N]| {
+            let (value, defect) = parse(files);
+            Ok((value, files.iter().find_map(TextFile::defect).or(defect)))
+        };
+        self.follow_files(sources, parse, |_, _| Ok(()))
+    }
+
+    fn follow_files<T: Send + Sync + 'static, const N: usize>(
+        &mut self,
+        sources: [FileSource; N],
+        parse: impl Fn(&[TextFile; N]) -> Result<Parsed<T>, FileError> + Send + 'static,
+        check: impl Fn(&T, &T) -> Result<(), FileError> + Send + 'static,
+    ) -> Result<Reloaded<T>, FileError> {
         let first = read_all(&sources, FileSource::read)?;
-        let (sender, reloaded) = Reloaded::replaceable(parse(&first)?);
+        let (value, defect) = parse(&first)?;
+        let (sender, reloaded) = Reloaded::replaceable(defect.map_or(Ok(value), Err)?);
         if !sources.iter().all(|source| source.path().is_file()) {
             return Ok(reloaded);
         }
@@ -120,18 +156,22 @@ impl Reloader {
             let settled = changes.settled(read_all(&sources, FileSource::read_regular));
             let is_news = settled.is_some();
             if let Some(contents) = settled {
-                candidate = Some(contents.and_then(|files| parse(&files)).map(Arc::new));
+                let parsed = contents.and_then(|files| parse(&files));
+                candidate = Some(parsed.map(|(value, defect)| (Arc::new(value), defect)));
             }
             let Some(parsed) = candidate.clone() else {
                 return;
             };
-            let checked = parsed.and_then(|new| check(&new, &sender.borrow()).map(|()| new));
-            is_outdated.store(checked.is_err(), Ordering::Relaxed);
+            let checked = parsed.and_then(|new| check(&new.0, &sender.borrow()).map(|()| new));
+            is_outdated.store(!matches!(checked, Ok((_, None))), Ordering::Relaxed);
             match checked {
-                Ok(value) => {
+                Ok((value, defect)) => {
                     candidate = None;
                     sender.send_replace(value);
-                    log::info!("reloaded {}", sources[0]);
+                    match defect {
+                        None => log::info!("reloaded {}", sources[0]),
+                        Some(defect) => log::warn!("{defect}; only the valid lines are in use"),
+                    }
                 }
                 Err(error) if is_news => log::warn!("{error}; the last good version stays in use"),
                 Err(_) => {}

@@ -64,18 +64,32 @@ impl Tokens {
     /// # Errors
     /// [`FileError`] for the first invalid line.
     pub fn parse(file: &TextFile) -> Result<Self, FileError> {
+        let (tokens, error) = Self::parse_valid_lines(file);
+        error.map_or(Ok(tokens), Err)
+    }
+
+    /// Returns the tokens of the valid lines, and the error of the first invalid one. A running
+    /// node uses these, so that a typo in one line cannot keep a removed token alive.
+    pub(super) fn parse_valid_lines(file: &TextFile) -> (Self, Option<FileError>) {
         let mut tokens = Self::default();
         let mut line_of_name = HashMap::new();
-        for (number, text) in file.lines() {
-            let token = line::parse(text).map_err(|cause| file.error_at(number, cause))?;
-            if let Some(first) = line_of_name.insert(token.name.clone(), number) {
-                let cause = format!("line {first} already has the name {}", token.name);
-                return Err(file.error_at(number, cause));
-            }
-            if let Some(other) = tokens.by_hash.insert(token.hash, Arc::new(token)) {
+        let mut add = |number, text| {
+            let token = line::parse(text)?;
+            let name = token.name.clone();
+            if let Some(other) = tokens.by_hash.get(&token.hash) {
                 let first = line_of_name[&other.name];
-                let cause = format!("line {first} already has this hash");
-                return Err(file.error_at(number, cause));
+                return Err(format!("line {first} already has this hash"));
+            }
+            tokens.by_hash.insert(token.hash, Arc::new(token));
+            match line_of_name.insert(name.clone(), number) {
+                Some(first) => Err(format!("line {first} already has the name {name}")),
+                None => Ok(()),
+            }
+        };
+        let mut error = None;
+        for (number, text) in file.lines() {
+            if let Err(cause) = add(number, text) {
+                error.get_or_insert_with(|| file.error_at(number, cause));
             }
         }
         let mut entries = Vec::new();
@@ -84,7 +98,7 @@ impl Tokens {
             entries.extend(token.grants.to_string().bytes());
         }
         tokens.checksum = hex::encode(&crypto::sha256(&entries)[..4]);
-        Ok(tokens)
+        (tokens, error)
     }
 
     /// Returns a short text that is equal for files with the same tokens and grants.

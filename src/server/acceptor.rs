@@ -175,6 +175,8 @@ pub struct Acceptor {
     request_timeout: Duration,
     security: Security,
     refusals: Arc<Refusals>,
+    /// True if the Redis port refuses the clients of other machines.
+    pub(crate) is_redis_loopback_only: bool,
 }
 
 impl Acceptor {
@@ -196,6 +198,7 @@ impl Acceptor {
             request_timeout,
             security,
             refusals: Arc::new(Refusals::new()),
+            is_redis_loopback_only: false,
         }
     }
 
@@ -229,6 +232,10 @@ impl Acceptor {
     /// no slot is free, because Redis clients keep idle connections indefinitely. For the same
     /// reason Redis clients may not take all client slots; some are left for HTTP.
     pub(super) async fn admit_redis(&self, socket: TcpStream, sender: IpAddr) -> Option<Admitted> {
+        if self.is_redis_loopback_only && !sender.to_canonical().is_loopback() {
+            (self.refuse(Stream::plain(socket), redis::LOOPBACK_ONLY)).await;
+            return None;
+        }
         let has_room = self.limits.clients - self.client_slots.available_permits()
             < redis_connections_max(self.limits.clients);
         let slot = has_room.then(|| self.client_slots.clone().try_acquire_owned().ok());
@@ -506,6 +513,23 @@ mod tests {
         let mut remote = remote.await.unwrap();
         remote.write_all(bytes).await.unwrap();
         (remote, listener.accept().await.unwrap().0)
+    }
+
+    #[actix_rt::test]
+    async fn a_redis_port_for_loopback_tells_other_machines_the_cure() {
+        let (mut acceptor, _links) = smallest();
+        acceptor.is_redis_loopback_only = true;
+        let (mut remote, socket) = connection(b"PING\r\n").await;
+        remote.shutdown().await.unwrap();
+        let other_machine = Ipv4Addr::new(192, 0, 2, 1).into();
+        assert!(acceptor.admit_redis(socket, other_machine).await.is_none());
+        let mut reply = String::new();
+        remote.read_to_string(&mut reply).await.unwrap();
+        assert!(reply.starts_with("-DENIED") && reply.contains("--listen all"));
+
+        let (_remote, socket) = connection(b"PING\r\n").await;
+        let this_machine = Ipv4Addr::LOCALHOST.to_ipv6_mapped().into();
+        assert!(acceptor.admit_redis(socket, this_machine).await.is_some());
     }
 
     #[actix_rt::test]

@@ -321,6 +321,10 @@ impl http::RedisActivity for redis::Port {
     fn report(&self, metrics: &Metrics, may_see: &dyn Fn(&str) -> bool) -> serde_json::Value {
         serde_json::json!(self.activity(metrics, may_see))
     }
+
+    fn sample(&self, duration: Duration) -> LocalBoxFuture<'_, Option<redis::KeyTally>> {
+        Box::pin(self.sample_keys(duration))
+    }
 }
 
 impl redis::ClientStream for Stream {

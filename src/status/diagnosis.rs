@@ -48,6 +48,7 @@ impl Diagnosis {
         problems.extend(pending_merge(cluster));
         problems.extend(timestamps_ahead(replicas));
         problems.extend(sites::problems(cluster));
+        problems.extend(prefixes::disputed_keys(cluster));
         if problems.is_empty() {
             problems.extend(evidence::standstill(cluster));
         }
@@ -68,9 +69,9 @@ impl Diagnosis {
         warnings.extend(sites::warnings(cluster));
         warnings.extend(redis::refused_commands(cluster));
         warnings.extend(redis::hazards(cluster));
-        warnings.extend(redis::keyspace_subscriptions(cluster));
         warnings.extend(redis::near_limits(cluster));
         warnings.extend(replicas.iter().filter_map(large_clock));
+        warnings.extend(skewed_clocks(replicas));
         Self { problems, warnings }
     }
 
@@ -78,6 +79,27 @@ impl Diagnosis {
     pub(crate) fn is_well(&self) -> bool {
         self.problems.is_empty()
     }
+}
+
+/// Names each clock that is over a second off the median of all.
+fn skewed_clocks(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
+    const OFFSET_MAX_S: f64 = 1.0;
+    let lags = replicas.iter();
+    let lags = lags.filter_map(|it| Some((it.address, it.gauges.clock_lag_s?)));
+    let mut lags: Vec<_> = lags.collect();
+    lags.sort_by(|a, b| a.1.total_cmp(&b.1));
+    let median = lags.get(lags.len() / 2).map_or(0.0, |it| it.1);
+    let describe = |(address, lag): (Address, f64)| {
+        let side = if lag < median { "ahead of" } else { "behind" };
+        let offset = (lag - median).abs();
+        (offset > OFFSET_MAX_S).then(|| {
+            Finding::new(
+                format!("the clock of {address} is {offset:.1} s {side} the other nodes' clocks"),
+                "set the clock of that machine, and check its NTP service",
+            )
+        })
+    };
+    lags.into_iter().filter_map(describe).collect()
 }
 
 /// Reports each shard for which no owner is up.

@@ -9,6 +9,29 @@ use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
 use crate::core::id::Address;
 use crate::prose::{and_list, short_list};
 
+/// Reports the keys that the nodes give to different sites, so that none hands out their jobs.
+pub(super) fn disputed_keys(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let nodes = || cluster.replicas.iter().map(|it| &it.gauges);
+    let assignments = nodes().flat_map(|it| &it.redis_assignments);
+    let pairs: BTreeSet<_> = assignments.filter_map(|it| it.split_once('=')).collect();
+    let is_disputed = |(site, prefix): &&(&str, &str)| {
+        (pairs.iter()).any(|other| other.0 != *site && prefix.starts_with(other.1))
+    };
+    let mut keys: BTreeSet<_> = pairs.iter().filter(is_disputed).map(|it| it.1).collect();
+    let with_global_keys = nodes().filter(|it| it.has_global_keys());
+    let global_sites = with_global_keys.filter_map(|it| it.redis_global_site.as_ref());
+    if global_sites.collect::<BTreeSet<_>>().len() > 1 {
+        keys.insert("the global keys");
+    }
+    (!keys.is_empty()).then(|| {
+        Finding::new(
+            format!("the nodes disagree on the site of {}", and_list(keys)),
+            "give all nodes the same causet.toml, or the same --redis-db, --redis-home and \
+             --redis-global-site; until then, connected nodes refuse those jobs and locks",
+        )
+    })
+}
+
 /// Warns if the nodes that have reported do not all have the same evictable prefixes.
 pub(super) fn differing_evictable(cluster: &ClusterSnapshot) -> Option<Finding> {
     let reported = cluster.flagged(|it| !it.is_empty());
@@ -57,8 +80,8 @@ pub(super) fn differing_assignments(cluster: &ClusterSnapshot) -> Option<Finding
     let settings = differences(ports, |it| &it.redis_assignments)?;
     Some(Finding::new(
         format!("the nodes assign different prefixes to sites ({settings})"),
-        "give all nodes with a Redis port the same --redis-home and --redis-db; until then, pops \
-         can be refused, and jobs can run twice",
+        "give all nodes with a Redis port the same causet.toml, or the same --redis-home and \
+         --redis-db; until then, pops can be refused, and jobs can run twice",
     ))
 }
 
@@ -68,8 +91,8 @@ pub(super) fn differing_queues(cluster: &ClusterSnapshot) -> Option<Finding> {
     let settings = differences(ports, |it| &it.redis_queues)?;
     Some(Finding::new(
         format!("the nodes give the role queue to different databases ({settings})"),
-        "give all nodes with a Redis port the same --redis-db; until then, workers can get errors \
-         in a failure",
+        "give all nodes with a Redis port the same causet.toml, or the same --redis-db; until \
+         then, workers can get errors in a failure",
     ))
 }
 
@@ -105,8 +128,8 @@ pub(super) fn unknown_sites(cluster: &ClusterSnapshot) -> Option<Finding> {
                 "{flag} names a site that no node has ({})",
                 and_list(&sites)
             ),
-            "correct the name, or assign those prefixes to another site; until then, no site \
-             hands out their jobs",
+            "start its nodes, correct the name, or assign those prefixes to another site; until \
+             then, no site hands out their jobs",
         )
     })
 }

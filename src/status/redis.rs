@@ -32,48 +32,20 @@ pub(super) fn refused_commands(cluster: &ClusterSnapshot) -> Option<Finding> {
     })
 }
 
-/// Warns if RENAME or LTRIM has, in the last hour, moved or removed data that another site wrote,
-/// which can lose or duplicate data. Each warning names the most recent key.
-pub(super) fn hazards(cluster: &ClusterSnapshot) -> Vec<Finding> {
+/// Warns if LTRIM has, in the last hour, taken a batch from a list that another site wrote. The
+/// warning names the most recent database.
+pub(super) fn hazards(cluster: &ClusterSnapshot) -> Option<Finding> {
     let since_s = (cluster.now_ms / 1_000).saturating_sub(REPORTED_FOR_S);
-    let all = || (cluster.replicas.iter()).flat_map(|it| &it.gauges.redis_hazards);
-    let effects = [
-        (
-            "RENAME",
-            "collected",
-            "which loses those that are under way",
+    let all = (cluster.replicas.iter()).filter_map(|it| it.gauges.redis_hazards.get("LTRIM"));
+    let (database, _) = all.filter(|it| it.1 >= since_s).max_by_key(|it| it.1)?;
+    Some(Finding::new(
+        format!(
+            "in the last hour, LTRIM has taken a batch from a key of database {database} with \
+             writes of another site, which loses or doubles elements"
         ),
-        (
-            "LTRIM",
-            "taken a batch from",
-            "which loses or doubles elements",
-        ),
-    ];
-    let findings = effects.into_iter().filter_map(|(command, verb, effect)| {
-        let recent = all().filter(|it| it.0 == command && it.1.1 >= since_s);
-        let (key, _) = recent.map(|it| it.1).max_by_key(|it| it.1)?;
-        Some(Finding::new(
-            format!("in the last hour, {command} has {verb} {key:?} with writes of another site, {effect}"),
-            "give such keys one home, in a database with the role queue or global, or by \
-             --redis-global",
-        ))
-    });
-    findings.collect()
-}
-
-pub(super) fn keyspace_subscriptions(cluster: &ClusterSnapshot) -> Option<Finding> {
-    let nodes = cluster.flagged(|it| it.has_keyspace_subscription);
-    let nodes = short_list(nodes.map(|it| it.address));
-    (!nodes.is_empty()).then(|| {
-        Finding::new(
-            format!(
-                "a Redis client of {nodes} subscribes to keyspace notifications (__keyspace@ or \
-                 __keyevent@), which no node sends"
-            ),
-            "CLIENT LIST shows the subscribers; let the application poll, or watch its keys over \
-             HTTP",
-        )
-    })
+        "give such keys one home, in a database with the role queue or global, or by \
+         --redis-global",
+    ))
 }
 
 /// Warns of the Redis ports that have reached 80% of their limit on connections or on subscription

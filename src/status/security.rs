@@ -172,7 +172,7 @@ fn outdated_files(cluster: &ClusterSnapshot, kind: &str) -> Option<Finding> {
     let outdated = cluster.replicas.iter().filter(is_outdated);
     let names = names(outdated.map(|replica| replica.address))?;
     Some(Finding::new(
-        format!("the {kind} file of {names} is invalid, so its last good version is in use"),
+        format!("the {kind} file of {names} is invalid, so it is not in full effect"),
         "correct the file before the node restarts; its log names the cause",
     ))
 }

@@ -46,12 +46,29 @@ const SHARED_SETTINGS: [SharedSetting; 4] = [
 pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let mut warnings = reported_mistakes(cluster);
     warnings.extend(SHARED_SETTINGS.iter().filter_map(|it| lacking(cluster, it)));
+    warnings.extend(ignored_files(cluster));
     warnings.extend(differing_tokens(cluster));
     warnings.extend(differing_sites(cluster));
     warnings.extend(differing_global_sites(cluster));
     warnings.extend(differing_redis_ports(cluster));
     warnings.extend(small_cache(cluster));
     warnings
+}
+
+/// Warns of the nodes whose settings differ from their configuration file.
+fn ignored_files(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let outdated = cluster.flagged(|it| it.is_config_outdated);
+    let nodes: Vec<_> = outdated.map(|it| it.address).collect();
+    (!nodes.is_empty()).then(|| {
+        Finding::new(
+            format!(
+                "the settings of {} differ from the configuration file, which is invalid or needs \
+                 a restart",
+                short_list(nodes)
+            ),
+            "see the log there for the cause; correct the file, or restart one node at a time",
+        )
+    })
 }
 
 /// Reports the nodes' own warnings about their settings. Identical warnings are merged into one

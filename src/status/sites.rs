@@ -216,6 +216,13 @@ fn lost_queues(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Vec<
                 format!("site {site} has taken over {keys}"),
                 format!("this ends once {lost} is back, or the settings give it no keys"),
             ),
+            "moving" => Finding::new(
+                format!(
+                    "site {site} hands out none of the jobs and locks that move to it from {lost}, \
+                     which is out of reach and may still serve them"
+                ),
+                format!("restore {lost} and give it the new settings, or forget its nodes"),
+            ),
             "waiting" => Finding::new(
                 format!(
                     "site {site} has been down, and hands out no job and no global lock until it \

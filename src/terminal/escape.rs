@@ -8,9 +8,11 @@ use std::fmt::Write;
 
 /// True for the characters that can break a line, control a terminal, or reorder the text after
 /// them. These are the C0 and C1 control characters, DEL, and Unicode's line separator, paragraph
-/// separator and explicit bidirectional formatting characters.
+/// separator and explicit bidirectional formatting characters. Also true for the private characters
+/// that stand for the binary bytes of a Redis name, which a terminal does not show.
 fn is_unsafe(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    character.is_control()
+        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{ef00}'..='\u{efff}')
 }
 
 fn escape_except(text: &str, kept: &[char]) -> String {
@@ -91,6 +93,11 @@ mod tests {
         for ordinary in ["user/ann", r"C:\new", "\"quoted\"", "a b", "ключ", "👩‍💻"] {
             assert_eq!(key(ordinary), ordinary);
         }
+    }
+
+    #[test]
+    fn a_binary_byte_of_a_redis_name_is_visible() {
+        assert_eq!(key("redis/0/a\u{efff}"), r#""redis/0/a\uefff""#);
     }
 
     #[test]

@@ -191,6 +191,14 @@ impl Fixture {
         Self::connected(Setup::of(size)).await
     }
 
+    /// Like [`Fixture::of`], and waits for the upgrade check, whose result changes the membership.
+    async fn settled(size: u8) -> Self {
+        let view = Self::of(size).await;
+        pass(causet::core::membership::view::ROUND_MS).await;
+        assert!(view.membership().is_upgraded);
+        view
+    }
+
     async fn read(&self) -> Vec<Address> {
         self.actor.ask(|reply| ReadView { reply }).await
     }

@@ -39,6 +39,7 @@ const UNSHAPED: &[&str] = &[
     "Patch::Elements",
     "ValueType::Elements",
     "CellContent::Share",
+    "CellContent::Reset",
     "Selection::Queries",
     "ForwardedOperation::ShrinkCache",
     "ForwardResponse::Shrinking",

@@ -16,6 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("config", "core prose"),
     ("time", "core"),
     ("encoding", ""),
+    ("spelling", ""),
     ("prose", ""),
     ("budget", ""),
     ("redis", "budget config core metrics security service time"),
@@ -35,7 +36,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "http",
-        "budget config core metrics security service status time transport",
+        "budget config core metrics security service spelling status time transport",
     ),
     (
         "server",
@@ -53,7 +54,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("terminal", ""),
     (
         "tools",
-        "checker config core encoding prose redis status terminal time",
+        "checker config core encoding prose redis spelling status terminal time",
     ),
     (
         "cli",

@@ -229,6 +229,7 @@ impl Node {
             view: up.into_iter().map(Member::address).collect(),
             removed: false,
             links: Vec::new(),
+            is_upgraded: true,
         };
         self.at(now)
             .pass(ReplicaEvent::MembershipChanged(Box::new(membership)));

@@ -3,6 +3,7 @@
 //! Node 2 is cut off wherever a test leaves it out of a `settle`. Settling takes less than a
 //! minute, so the short TTL ends only in a `wait`.
 
+mod resets;
 mod shares;
 mod story;
 mod strings;

@@ -62,17 +62,13 @@ fn replicas_converge_after_a_node_with_a_fast_clock_has_forgotten_all_others() {
 
 #[test]
 fn the_judge_knows_that_a_forgotten_node_can_write_below_its_peers_watermarks() {
-    let mut script = Script::new(3);
-    script.plan.cluster.skews_ms[0] = -20_000;
-    // The node is cut off again before its link has settled.
-    script
-        .inject([CutOff(vec![0]), Forget(1, 0)])
+    // The node writes before it has heard the others' clocks again.
+    Script::new(3)
+        .inject([CutOff(vec![0]), Forget(1, 0), ClockJump(0, -70_000)])
         .put(1, [0])
         .send(Action::Delete, 1, 0)
         .wait(9_000)
-        .inject([Add(1, 0), Reconnect(vec![0])])
-        .wait(1_500)
-        .inject([CutOff(vec![0])])
+        .inject([Add(1, 0)])
         .wait(2_000)
         .put(0, [0])
         .passes_with("backdated writes");

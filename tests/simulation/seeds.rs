@@ -392,7 +392,7 @@ mod long {
     #[test]
     #[ignore = "second tier"]
     fn a_merge_with_many_distant_owners_settles_in_time_and_holds_up_no_reshard() {
-        for seed in [9_908_977, 9_908_017] {
+        for seed in [9_908_979, 9_908_017] {
             let batch = run_all(seed..seed + 1, |seed| {
                 let plan = Plan::with_reshards_and_lifecycle_faults(seed)
                     .with_accidents()
@@ -435,7 +435,7 @@ mod long {
                 .with_available_clients();
             plan.with_watchers().with_tiny_budgets()
         });
-        assert_occur(&batch, &["backdated writes"]);
+        assert_occur(&batch, &["IsolatedRestart", "WrongClock"]);
     }
 
     #[test]

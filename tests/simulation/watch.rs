@@ -66,7 +66,6 @@ fn an_expired_value_does_not_return_even_if_its_deadline_is_below_its_timestamp(
     run(async {
         let cluster = Cluster::steady(3, 1, 1).await;
         write_with_wrong_clocks(&cluster).await;
-        cluster.clocks[1].jump(20_000);
         let put = Operation::Write(ClientWrite {
             ttl_ms: Some(15_000),
             ..ClientWrite::put(Key::new("k").unwrap(), Value::new("1").unwrap())
@@ -79,6 +78,9 @@ fn an_expired_value_does_not_return_even_if_its_deadline_is_below_its_timestamp(
         };
         assert!(version.absent_from().unwrap() < version.id.timestamp);
         sleep(Duration::from_secs(2)).await;
+        // The other nodes would follow the faster clock if they heard it.
+        cluster.isolate(1);
+        cluster.clocks[1].jump(20_000);
 
         let shows_value = |changes: &[KeyChange]| {
             let mut of_key = changes.iter().filter(|it| it.key.as_str() == "k");

@@ -12,6 +12,7 @@ pub(crate) mod client_cases;
 pub(crate) mod cluster;
 pub(crate) mod contents;
 pub(crate) mod credentials;
+pub(crate) mod deployment;
 pub(crate) mod directories;
 pub(crate) mod endpoint;
 pub(crate) mod events;

@@ -172,6 +172,13 @@ impl TwoSites {
             )
         };
         let (cluster, proxy) = Cluster::behind_proxy(["east", "west"].map(site));
+        // Some merges begin only after the upgrade check.
+        for node in cluster.iter() {
+            eventually(TIMEOUT, "the upgrade check has passed", || {
+                let value = node.metrics().value("causet_upgrade_finished");
+                value.is_none_or(|it| it > 0.5).ok_or(value)
+            });
+        }
         Self { cluster, proxy }
     }
 

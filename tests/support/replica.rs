@@ -146,6 +146,11 @@ impl ReplicaBuilder {
         if std::env::var_os(WORKERS_ONLY).is_some() {
             command.env("CAUSET_INLINE_CONNECTIONS", "0");
         }
+        // Any other setting of the directory overrides this one. Earlier releases need none.
+        let has_redis_port = self.flags.iter().any(|it| it.starts_with("--redis-port="));
+        if has_redis_port && self.program == env!("CARGO_BIN_EXE_causet") {
+            command.env("CAUSET_DATA_DIR", "none");
+        }
         command.envs(self.variables.iter().cloned());
         if let Some(listen) = self.listen {
             command.arg(format!("--listen={listen}"));

@@ -24,19 +24,22 @@ const ONCE_MARGIN = 0.5;
 /** The pause before all nodes are tried again. It doubles each time. */
 export const PAUSE = 0.05;
 export const PAUSE_MAX = 1;
+/** An address without a scheme that names this machine. */
+const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\]):\d+(\/|$)/i;
 
 /**
  * Returns the URL of a node, without a final slash.
- * @param {string | URL} address @param {boolean} needsScheme
+ * @param {string | URL} address @param {boolean} needsScheme @param {boolean} hasToken
  */
-function baseUrl(address, needsScheme) {
+function baseUrl(address, needsScheme, hasToken) {
   const text = String(address).trim();
   if (/^[^/]*(\/\/[^/]*)?@|causet_\w{32}/.test(text)) {
     throw new TypeError("a node's address has a user name or a token; give the token separately");
   }
-  const url = /^[^/]+:\d+(\/|$)/.test(text) ? `http://${text}` : text;
   // A forgotten scheme must not mean plaintext.
-  if (needsScheme && url !== text) {
+  const scheme = hasToken && !LOOPBACK.test(text) ? "https" : "http";
+  const url = /^[^/]+:\d+(\/|$)/.test(text) ? `${scheme}://${text}` : text;
+  if (needsScheme && url !== text && scheme === "http") {
     throw new TypeError(`a CA file was given, but ${text} has no scheme; write https://${text}`);
   }
   try {
@@ -68,7 +71,9 @@ export class Cluster {
   constructor(addresses, options) {
     const { token, deadline = 10, caFile } = options;
     const tokens = new TokenSource(token);
-    const urls = new Set(Array.from(addresses, (address) => baseUrl(address, Boolean(caFile))));
+    const urls = new Set(
+      Array.from(addresses, (address) => baseUrl(address, Boolean(caFile), Boolean(token))),
+    );
     this.#transport = new Transport(options, [...urls].some((url) => url.startsWith("https:")));
     this.#nodes = Array.from(urls, (url) => new Peer(url, tokens, this.#transport));
     this.#outage = new Outage(this.#nodes, this.#probes);

@@ -19,6 +19,19 @@ test("a node may have a path prefix, or lack a scheme", async (t) => {
   assert.deepEqual(requests.map((it) => it.url), [`/db${path}`, `/db${path}`, path]);
 });
 
+test("a token goes to another machine with TLS, unless the address says http", async () => {
+  const origins = [];
+  const fetch = async (url) => {
+    origins.push(new URL(url).origin);
+    return Response.json({ result: "found", value: 1, "causal-metadata": metadata(1) });
+  };
+  for (const node of ["a:1", "http://a:1", "localhost:1"]) {
+    await new Session(node, { token: "t", fetch }).get("k");
+  }
+  await new Session("a:1", { fetch }).get("k");
+  assert.deepEqual(origins, ["https://a:1", "http://a:1", "http://localhost:1", "http://a:1"]);
+});
+
 test("a bad address or option is refused, and no error shows a secret", () => {
   const isDiscreet = (error) => error instanceof TypeError && !error.message.includes("secret");
   const token = `causet_${"secret".repeat(8)}`;

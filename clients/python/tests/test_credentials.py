@@ -10,6 +10,9 @@ from typing import Any
 from unittest import mock
 
 import causet
+from causet import credentials
+from causet.access_token import token_source
+from causet.node import Node
 from paused_clock import paused_clock
 from pretender import Pretender, reply
 
@@ -59,6 +62,12 @@ class Credentials(unittest.TestCase):
 
     def test_a_ca_file_with_an_address_without_a_scheme_is_refused(self) -> None:
         self.assertIn("write https://a:1", self.refusal("a:1", ca_file=self.file))
+
+    def test_a_token_goes_to_another_machine_with_tls_unless_the_address_says_http(self) -> None:
+        given = credentials.Credentials(token_source(SECRET, None))
+        names = [Node(it, given).name for it in ("a:1", "http://a:1", "localhost:1", "[::1]:1")]
+        self.assertEqual(names, ["https://a:1", "http://a:1", "http://localhost:1", "http://[::1]:1"])
+        self.assertEqual(Node("a:1").name, "http://a:1")
 
     def test_a_changed_token_file_is_followed_without_a_denial(self) -> None:
         self.file.write_text("old")

@@ -49,13 +49,17 @@ struct Node {
 
 impl Cluster {
     pub(crate) fn new(
-        addresses: Vec<Address>,
+        mut addresses: Vec<Address>,
         access_token: Option<TokenSource>,
         ca_file: Option<&Path>,
         overrides: &Overrides,
     ) -> Result<Self, Error> {
         // A forgotten scheme must not send the token and the data in plaintext.
-        if let Some(bare) = ca_file.and(addresses.iter().find(|it| !it.has_scheme)) {
+        if access_token.is_some() {
+            addresses.iter_mut().for_each(Address::guard_token);
+        }
+        let mut plain = addresses.iter().filter(|it| !it.is_https);
+        if let Some(bare) = ca_file.and(plain.find(|it| !it.has_scheme)) {
             let node = bare.as_str();
             return Err(Error::Input(format!(
                 "a CA file was given, but {node} has no scheme; write https://{node}"

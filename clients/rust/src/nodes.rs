@@ -29,6 +29,15 @@ impl Address {
     pub(crate) fn as_str(&self) -> &str {
         self.authority.as_str()
     }
+
+    /// Makes an address without a scheme use TLS, unless it names this machine.
+    pub(crate) fn guard_token(&mut self) {
+        let host = self.authority.host();
+        let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+        let is_loopback = host.eq_ignore_ascii_case("localhost")
+            || ip.is_ok_and(|it| it.to_canonical().is_loopback());
+        self.is_https |= !self.has_scheme && !is_loopback;
+    }
 }
 
 impl fmt::Display for Address {
@@ -181,6 +190,21 @@ mod tests {
         }
         for text in ["node-1:8090", "[::1]:8090"] {
             assert_eq!(text.parse::<Address>().unwrap().as_str(), text);
+        }
+    }
+
+    #[test]
+    fn a_token_makes_an_address_without_a_scheme_use_tls_beyond_loopback() {
+        for (text, uses_tls) in [
+            ("a:1", true),
+            ("10.0.0.1:1", true),
+            ("http://a:1", false),
+            ("localhost:1", false),
+            ("[::1]:1", false),
+        ] {
+            let mut address: Address = text.parse().unwrap();
+            address.guard_token();
+            assert_eq!(address.is_https, uses_tls, "{text}");
         }
     }
 

@@ -33,7 +33,8 @@ impl Session {
     /// Creates a session with an empty causal context, without connecting yet.
     ///
     /// Nodes are given as `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`, which means
-    /// `http`. The first one that works is preferred.
+    /// `https` for another machine if there is a token, and otherwise `http`. The first one that
+    /// works is preferred.
     ///
     /// # Errors
     /// [`Error::Input`] if `nodes` is empty or an address is invalid.

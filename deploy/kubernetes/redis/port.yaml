@@ -11,3 +11,5 @@ spec:
             - {name: redis, containerPort: 6379}
           env:
             - {name: CAUSET_REDIS_PORT, value: "6379"}
+            # Without tokens, the port would otherwise serve only its own pod.
+            - {name: CAUSET_LISTEN, value: all}

@@ -23,6 +23,8 @@ impl Causality {
         self.report_differences();
         self.report_clock_overruled(tick.wall);
         self.report_timestamps_ahead(tick.timestamps_ahead_ms);
+        let lag = Duration::from_millis(tick.clock_lag_ms);
+        self.parts.metrics.clock_lag.set(lag.as_secs_f64());
         self.update_gc_gauges(&tick);
         self.update_lag_gauges(tick.lags_ms);
         self.report_data_losses(tick.data_losses);

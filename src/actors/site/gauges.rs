@@ -112,7 +112,8 @@ impl HomeGauges {
         let unreachable = homes.sites_out_of_reach(now).map(|it| (it, "out of reach"));
         let taken = homes.taken_over().map(|it| (it, "taken over"));
         let waiting = homes.is_waiting().then(|| (homes.site(), "waiting"));
-        let lost = unreachable.chain(taken).chain(waiting);
+        let moving = homes.unreleasing_sites(now).map(|it| (it, "moving"));
+        let lost = unreachable.chain(taken).chain(waiting).chain(moving);
         let rows = lost.map(|(site, state)| [site.to_string(), state.to_owned()]);
         let former = self.lost_queues.0.clone();
         for [site, state] in self.lost_queues.set(&metrics.redis_lost_queues, rows).0 {

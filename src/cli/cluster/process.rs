@@ -176,6 +176,10 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     if let Some(parent) = &plan.data_dir {
         let name = plan::directory_name(index.unwrap_or_default());
         command.arg("--data-dir").arg(parent.join(name));
+    } else if plan.redis_ports.is_empty() {
+        command.env_remove("CAUSET_DATA_DIR");
+    } else {
+        command.args(["--data-dir", "none"]);
     }
     for (flag, path) in plan.credentials.iter().flat_map(Credentials::replica_flags) {
         command.arg(format!("--{flag}")).arg(path);

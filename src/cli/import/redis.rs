@@ -34,9 +34,10 @@ pub(super) struct RedisArgs {
     /// Do not ask before deleting
     #[arg(long, short, requires = "delete")]
     yes: bool,
-    /// Also replace the keys that clients of causet have written or deleted, as after a rehearsal
-    #[arg(long)]
-    overwrite: bool,
+    /// Also replace the keys that clients of causet have written or deleted, as after a rehearsal.
+    /// For a file, also replace the queues that clients have created since the export
+    #[arg(long, conflicts_with_all = ["missing", "merge"])]
+    pub(super) overwrite: bool,
     /// Copy the URL's database into this one [default: the same number]
     #[arg(long, value_name = "DATABASE", value_parser = clap::value_parser!(u32).range(..i64::from(DATABASES)))]
     into: Option<u32>,
@@ -59,6 +60,15 @@ pub(super) struct RedisArgs {
 }
 
 impl RedisArgs {
+    /// True if a flag is given that does not apply to a file.
+    pub(super) fn needs_url(&self) -> bool {
+        let for_file = Self {
+            overwrite: self.overwrite,
+            ..Self::default()
+        };
+        *self != for_file
+    }
+
     pub(super) fn run(
         &self,
         url: &str,

@@ -1,7 +1,7 @@
-//! The texts of the files that `causet init` writes.
+//! The text of the configuration file that `causet init` writes.
 
-use super::plan::{BALANCER_PORT, CACHE_DATABASE, CREDENTIALS_DIRECTORY, Deployment};
-use crate::core::id::{Address, Zone};
+use super::plan::{CACHE_DATABASE, CREDENTIALS_DIRECTORY, Deployment};
+use crate::core::id::Zone;
 
 /// Returns the text of `causet.toml`. The cluster, region and host names contain no characters that
 /// need escaping in TOML.
@@ -21,7 +21,8 @@ pub(super) fn config(deployment: &Deployment) -> String {
     let queues = lines(queues.map(|(region, number)| format!("{number} = \"queue:{region}\"")));
     format!(
         r#"# The same file serves every node. `causet replica --help` lists all settings, which belong
-# above the first table. A change takes effect when the node restarts.
+# above the first table. Running nodes take up a change of the regions and their queues, which
+# `causet node` and `causet region` make. Any other change needs a restart.
 cluster-name = "{cluster_name}"
 data-dir = "/var/lib/causet"
 credentials = "{CREDENTIALS_DIRECTORY}"
@@ -40,6 +41,7 @@ redis-global-site = "{global_site}"
 {regions}
 
 # A database without a role, such as 0, is never evicted and merges the writes of all regions.
+# Further regions get the databases from 15 downwards for their jobs.
 [redis-db]
 {CACHE_DATABASE} = "cache"
 {queues}
@@ -55,52 +57,6 @@ fn key(region: &Zone) -> String {
         format!("\"{name}\"")
     } else {
         name
-    }
-}
-
-/// Returns the configuration of the load balancer in front of the `nodes` of one region.
-pub(super) fn haproxy(region: &Zone, nodes: &[Address], redis_port: u16) -> String {
-    let servers = lines((1..).zip(nodes).map(|(number, node)| {
-        let host = bracketed(*node);
-        format!(
-            "    server node{number} {host}:{redis_port} port {}",
-            node.port()
-        )
-    }));
-    format!(
-        r#"# The load balancer of {region}, for each machine with an application or a worker.
-# It passes TLS through. The variable REDIS_BIND gives it another address, which the nodes'
-# certificate must list: causet credentials {CREDENTIALS_DIRECTORY} --renew --host ADDRESS
-global
-    # Further connections wait without an error.
-    maxconn 2000
-
-defaults
-    timeout connect 2s
-    timeout check 2s
-    timeout client 1h
-    timeout server 1h
-    # HAProxy looks the nodes' names up only when it starts, and leaves out a name that is unknown
-    # then. Reload it after a node's IP address has changed, or its name is known again.
-    default-server init-addr last,libc,none
-
-listen causet
-    bind "${{REDIS_BIND-127.0.0.1:{BALANCER_PORT}}}"
-    balance roundrobin
-    # A connection that a stopping node refuses goes to another at once.
-    option redispatch 1
-    # A node fails this check while it has no home to run its clients' commands.
-    option httpchk GET /ready?linked
-    default-server check inter 250ms fall 2 rise 1 on-marked-down shutdown-sessions
-{servers}
-"#
-    )
-}
-
-fn bracketed(node: Address) -> String {
-    match node.host() {
-        host if host.contains(':') => format!("[{host}]"),
-        host => host,
     }
 }
 

@@ -12,9 +12,10 @@ use crate::prose::{and_list, short_list};
 
 pub(super) fn text(deployment: &Deployment) -> String {
     let names = and_list(deployment.file_names());
+    let nodes: Vec<_> = deployment.regions.nodes().collect();
     let sections = [
         format!("Wrote {names}.\n"),
-        nodes(deployment),
+        format!("1. {}", start_nodes(&nodes, deployment.redis_port)),
         status(deployment),
         applications(deployment),
         failures(deployment),
@@ -22,18 +23,18 @@ pub(super) fn text(deployment: &Deployment) -> String {
     sections.join("\n")
 }
 
-fn nodes(deployment: &Deployment) -> String {
-    let hosts = short_list(deployment.regions.nodes().map(Address::host));
+/// Returns the step that sets `nodes` up and starts them.
+pub(super) fn start_nodes(nodes: &[Address], redis_port: u16) -> String {
+    let hosts = short_list(nodes.iter().map(|it| it.host()));
     let files = NODE_FILES.map(|(_, name)| format!("{CREDENTIALS_DIRECTORY}/{name}"));
     let files = files.join(" ");
-    let mut ports: Vec<_> = deployment.regions.nodes().map(Address::port).collect();
+    let mut ports: Vec<_> = nodes.iter().map(|it| it.port()).collect();
     ports.sort_unstable();
     ports.dedup();
     let ports = and_list(ports);
-    let redis_port = deployment.redis_port;
     format!(
         "\
-1. Copy these five files, and no others, to each node ({hosts}):
+Copy these five files, and no others, to each node ({hosts}):
 
      {CONFIG_FILE} {files}
 
@@ -98,14 +99,18 @@ fn applications(deployment: &Deployment) -> String {
     let queues = deployment.queues();
     let queues = queues.map(|(region, number)| (format!("Jobs and workers in {region}"), number));
     for (purpose, number) in common.into_iter().chain(queues) {
-        let url = format!("rediss://default:TOKEN@127.0.0.1:{BALANCER_PORT}/{number}");
-        let _ = writeln!(text, "     {purpose:28} {url}");
+        let _ = writeln!(text, "     {purpose:28} {}", url(number));
     }
     text + "
    The client must trust ca.pem. For Django, Celery and others that use redis-py, append:
 
      ?ssl_ca_certs=/etc/causet-client/ca.pem&ssl_cert_reqs=required
 "
+}
+
+/// Returns the URL at which an application reaches `database` through its load balancer.
+pub(super) fn url(database: u8) -> String {
+    format!("rediss://default:TOKEN@127.0.0.1:{BALANCER_PORT}/{database}")
 }
 
 fn failures(deployment: &Deployment) -> String {

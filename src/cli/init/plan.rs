@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use crate::config::Regions;
-use crate::core::accounting::databases::DATABASES;
 use crate::core::id::Zone;
 use crate::security::directory::parse_host;
 
@@ -16,7 +15,10 @@ pub(super) const APP_TOKEN_FILE: &str = "app.token";
 pub(super) const BALANCER_PORT: u16 = 6380;
 
 pub(super) const CACHE_DATABASE: u8 = 1;
-const FIRST_QUEUE_DATABASE: u8 = 2;
+
+/// The databases for the regions' jobs, in the order in which they are given out. The later ones
+/// count downwards, because applications and the manual take further databases from 4 upwards.
+pub(super) const QUEUE_DATABASES: [u8; 13] = [2, 3, 15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5];
 
 /// Write the files of a secured cluster that replaces Redis in one or more regions
 ///
@@ -32,9 +34,9 @@ pub(crate) struct InitArgs {
     /// A region and its nodes, each a host with an optional port; repeat the flag for each region
     #[arg(long = "region", value_name = "NAME=HOST,…", required = true)]
     regions: Vec<String>,
-    /// Name of the cluster
-    #[arg(long, value_name = "NAME", default_value = "prod")]
-    cluster_name: Zone,
+    /// Name of the cluster, which keeps other clusters' nodes and data out [default: a random name]
+    #[arg(long, value_name = "NAME")]
+    cluster_name: Option<Zone>,
     /// Port for Redis clients at each node
     #[arg(long, value_name = "PORT", default_value_t = 6379, value_parser = clap::value_parser!(u16).range(1..))]
     redis_port: u16,
@@ -58,25 +60,10 @@ impl Deployment {
     /// error is a usage error.
     pub(super) fn new(args: &InitArgs) -> Result<Self, String> {
         let regions = parse_regions(&args.regions).map_err(|it| format!("--region: {it}"))?;
-        let mut hosts = BTreeSet::new();
-        for node in regions.nodes() {
-            if node.port() == args.redis_port {
-                return Err(format!(
-                    "--region: {node} has the Redis port; give the port for HTTP and peers, or none"
-                ));
-            }
-            let host = node.host();
-            let host = parse_host(&host).map_err(|it| format!("--region: {host}: {it}"))?;
-            if let Some(host) = hosts.replace(host) {
-                return Err(format!(
-                    "--region: two nodes on {host} would need the same Redis port; on one machine, \
-                     use 127.0.0.2, 127.0.0.3 and so on, or `causet cluster`"
-                ));
-            }
-        }
+        let hosts = hosts_of(&regions, args.redis_port).map_err(|it| format!("--region: {it}"))?;
         Ok(Self {
             regions,
-            cluster_name: args.cluster_name.to_string(),
+            cluster_name: (args.cluster_name.as_ref()).map_or_else(random_name, Zone::to_string),
             redis_port: args.redis_port,
             hosts: hosts.into_iter().chain(args.hosts.clone()).collect(),
         })
@@ -86,7 +73,7 @@ impl Deployment {
     /// region's job queues.
     pub(super) fn queues(&self) -> impl Iterator<Item = (&Zone, u8)> {
         let names = self.regions.iter().map(|(name, _)| name);
-        names.zip(FIRST_QUEUE_DATABASE..)
+        names.zip(QUEUE_DATABASES)
     }
 
     /// Returns the names of everything that `init` creates.
@@ -97,13 +84,38 @@ impl Deployment {
     }
 }
 
+/// Returns the nodes' hosts as a certificate names them. Fails unless each node can have the port.
+pub(super) fn hosts_of(regions: &Regions, redis_port: u16) -> Result<BTreeSet<String>, String> {
+    let mut hosts = BTreeSet::new();
+    for node in regions.nodes() {
+        if node.port() == redis_port {
+            return Err(format!(
+                "{node} has the Redis port; give the port for HTTP and peers, or none"
+            ));
+        }
+        let host = node.host();
+        let host = parse_host(&host).map_err(|it| format!("{host}: {it}"))?;
+        if let Some(host) = hosts.replace(host) {
+            return Err(format!(
+                "two nodes on {host} would need the same Redis port; on one machine, use \
+                 127.0.0.2, 127.0.0.3 and so on, or `causet cluster`"
+            ));
+        }
+    }
+    Ok(hosts)
+}
+
+fn random_name() -> String {
+    format!("cluster-{:08x}", rand::random::<u32>())
+}
+
 pub(super) fn haproxy_file(region: &Zone) -> String {
     format!("haproxy-{region}.cfg")
 }
 
 fn parse_regions(arguments: &[String]) -> Result<Regions, String> {
-    let regions_max = DATABASES - FIRST_QUEUE_DATABASE;
-    if arguments.len() > usize::from(regions_max) {
+    let regions_max = QUEUE_DATABASES.len();
+    if arguments.len() > regions_max {
         return Err(format!(
             "each region needs a database for its jobs, so there may be {regions_max} regions"
         ));

@@ -1,18 +1,21 @@
 //! Gathers a replica's settings from its flags, its variables and its configuration file.
 
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use super::error::GatherError;
 use super::own_node;
 use crate::cli::settings::{RawParser, SettingsArgs};
 use crate::cli::variables::{ALONE_VARIABLE, CONFIG_VARIABLE, Variables};
 use crate::config::{ConfigFile, RawSetting, Regions, SettingSource, Settings, SettingsError};
 use crate::core::id::Address;
 use crate::prose::short_list;
-use crate::security::file::FileSource;
+use crate::security::file::{FileError, FileSource, TextFile};
 
 /// Marks an address as coming from `--alone-at`, so that error messages name that flag.
 const ALONE: SettingSource = SettingSource::Flag("alone-at");
+
+const GLOBAL_SITE: &str = "redis-global-site";
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -46,7 +49,7 @@ pub(crate) struct ReplicaArgs {
 }
 
 /// The settings that the operator has given, before their validation.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct GivenSettings {
     /// The unparsed value of each given setting, from the source with the highest precedence.
     pub(super) raw: Vec<RawSetting>,
@@ -54,7 +57,7 @@ pub(crate) struct GivenSettings {
     /// an environment variable.
     pub(super) overridden: Vec<RawSetting>,
     /// The configuration file, if one was read.
-    pub(super) file: Option<PathBuf>,
+    pub(super) file: Option<FileSource>,
     pub(super) regions: Option<Regions>,
 }
 
@@ -66,14 +69,15 @@ impl ReplicaArgs {
         &self,
         variables: &Variables,
         working_directory: &Path,
-    ) -> Result<GivenSettings, String> {
-        variables.check_removed().map_err(|it| it.to_string())?;
+    ) -> Result<GivenSettings, GatherError> {
+        variables.check_removed().map_err(GatherError::mistake)?;
         let mut given = GivenSettings {
             raw: self.settings.with_variables(variables),
             ..GivenSettings::default()
         };
         if let Some(config) = variables.flag_or(self.config.as_ref(), "config", CONFIG_VARIABLE)
-            && let Some(source) = locate(&config, working_directory)?
+            && let Some(source) =
+                locate(&config, working_directory).map_err(GatherError::Mistake)?
         {
             given.add_file(&source)?;
         }
@@ -109,6 +113,12 @@ fn locate(config: &RawSetting, working_directory: &Path) -> Result<Option<FileSo
     Ok((optional.is_none() || !is_missing).then(|| FileSource::new(setting, &path)))
 }
 
+/// Parses a configuration file, whose relative paths begin in its directory.
+pub(in crate::cli) fn parse_file(text: &TextFile) -> Result<ConfigFile, FileError> {
+    let directory = text.source().path().parent().unwrap_or(Path::new(""));
+    ConfigFile::parse(text.text(), directory).map_err(|it| text.error_at(it.line, it.cause))
+}
+
 impl GivenSettings {
     pub(super) fn find(&self, flag: &str) -> Option<&RawSetting> {
         self.raw.iter().find(|it| it.flag == flag)
@@ -128,44 +138,66 @@ impl GivenSettings {
         Ok(settings)
     }
 
-    fn add_file(&mut self, source: &FileSource) -> Result<(), String> {
-        let text = source.read().map_err(|it| it.to_string())?;
-        let directory = source.path().parent().unwrap_or(Path::new(""));
-        let file = ConfigFile::parse(text.text(), directory);
-        let file = file.map_err(|it| text.error_at(it.line, it.cause).to_string())?;
+    /// Returns the settings that this running node would have with the new text of its file. The
+    /// node keeps its place, so it also follows a file from which it has been removed.
+    pub(super) fn with_new_file(&self, text: &TextFile) -> Result<Self, FileError> {
+        let file = parse_file(text)?;
+        let mut new = Self::default();
+        let is_of_file = |it: &RawSetting| match it.source {
+            SettingSource::File { name, .. } => name == it.flag || it.flag == GLOBAL_SITE,
+            _ => false,
+        };
+        new.raw
+            .extend(self.raw.iter().filter(|it| !is_of_file(it)).cloned());
+        new.add(file.settings);
+        if let Some(regions) = &file.regions {
+            let chosen = new.choose_global_site(regions);
+            chosen.map_err(|it| text.source().error(it.to_string()))?;
+        }
+        new.regions = file.regions;
+        Ok(new)
+    }
+
+    fn add_file(&mut self, source: &FileSource) -> Result<(), GatherError> {
+        let file = source.read().and_then(|it| parse_file(&it));
+        let file = file.map_err(GatherError::mistake)?;
         self.add(file.settings);
         if let Some(regions) = &file.regions {
-            let placement = self.placement(regions);
-            self.add(placement.map_err(|it| source.error(it).to_string())?);
+            self.add(self.placement(regions).map_err(|error| match error {
+                GatherError::Mistake(cause) => GatherError::mistake(source.error(cause)),
+                GatherError::NameServer(_) => error,
+            })?);
             self.choose_global_site(regions)
-                .map_err(|it| it.to_string())?;
+                .map_err(GatherError::mistake)?;
         }
-        self.file = Some(source.path().to_owned());
+        self.file = Some(source.clone());
         self.regions = file.regions;
         Ok(())
     }
 
     /// Finds this node in the `[regions]` table, and returns the settings that follow from the
     /// table, such as the node's address, view and zone.
-    fn placement(&self, regions: &Regions) -> Result<Vec<RawSetting>, String> {
+    fn placement(&self, regions: &Regions) -> Result<Vec<RawSetting>, GatherError> {
         let own = match self.find("socket-address") {
-            Some(given) => given.address(&given.text).map_err(|it| it.to_string())?,
+            Some(given) => given.address(&given.text).map_err(GatherError::mistake)?,
             None => own_node::find(regions)?,
         };
         regions
             .settings_of(own, self.has_redis_port())
             .ok_or_else(|| {
                 let nodes = short_list(regions.nodes());
-                format!("SOCKET_ADDRESS is {own}, but [regions] lists only {nodes}")
+                GatherError::Mistake(format!(
+                    "SOCKET_ADDRESS is {own}, but [regions] lists only {nodes}"
+                ))
             })
     }
 
     /// Checks that `[regions]` lists the region of the global keys. If the operator has named none,
     /// chooses the table's first region.
     fn choose_global_site(&mut self, regions: &Regions) -> Result<(), SettingsError> {
-        const FLAG: &str = "redis-global-site";
-        self.raw.retain(|it| it.flag != FLAG || !it.text.is_empty());
-        if let Some(given) = self.find(FLAG) {
+        self.raw
+            .retain(|it| it.flag != GLOBAL_SITE || !it.text.is_empty());
+        if let Some(given) = self.find(GLOBAL_SITE) {
             return regions.check_listed(given);
         }
         if self.has_redis_port() {

@@ -16,6 +16,7 @@ pub(super) fn warning(settings: &Settings, security: &Security) -> Option<String
     let clients = "any client can read and write all keys and change the view (set --tokens-file)";
     let redis = settings
         .redis_port
+        .filter(|_| !settings.is_redis_loopback_only())
         .filter(|_| security.tokens.is_none() || !security.requires_tls);
     let redis = redis.map(|port| format!("the same holds for the Redis port {port}"));
     let gaps = [

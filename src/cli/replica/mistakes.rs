@@ -1,13 +1,18 @@
-//! Finds likely mistakes in settings that pass validation.
+//! Finds mistakes in settings that are valid one by one.
 //!
-//! These mistakes only cause warnings, because earlier releases accepted them. No warning quotes
-//! the value of an unknown variable, because the status shows the warnings to every token with the
-//! grant `monitor`.
+//! A mistake that could lose or expose data ends the start. Any other causes a warning. No message
+//! quotes the value of an unknown variable, because the status shows the warnings to every token
+//! with the grant `monitor`.
+
+use std::path::Path;
 
 use super::args::GivenSettings;
-use super::{placement, prefixes};
+use super::{own_node, placement, prefixes};
 use crate::cli::variables::{ALONE_VARIABLE, CLIENT_VARIABLES, CONFIG_VARIABLE, Variables};
-use crate::config::{RawSetting, SETTINGS, SettingSource, Settings, closest_name};
+use crate::config::{
+    PlainHttp, RawSetting, SETTINGS, SettingSource, Settings, SyncMode, closest_name,
+};
+use crate::security::file::FileSource;
 
 const PREFIX: &str = "CAUSET_";
 /// Unknown variables with this prefix cause no warning, because the project's own tests pass such
@@ -28,57 +33,215 @@ const REDIS_SETTINGS: [&str; 7] = [
     "redis-announce",
 ];
 
-/// Returns one line for each mistake.
-pub(super) fn all(
-    settings: &Settings,
-    given: &GivenSettings,
-    variables: &Variables,
-) -> Vec<String> {
-    let mut mistakes = in_variables(variables, &given.raw);
-    mistakes.extend(given.raw.iter().filter_map(in_value));
-    mistakes.extend(without_effect(settings, &given.raw));
-    mistakes.extend(placement::overrides(given));
-    mistakes.extend(prefixes::warnings(settings, &given.raw));
-    mistakes
+/// Other words for settings whose absence loses or exposes data: each variable, and the flag meant.
+const SYNONYMS: [(&str, &str); 15] = [
+    ("CAUSET_BIND", "listen"),
+    ("CAUSET_CREDS", "credentials"),
+    ("CAUSET_PASSWORD", "tokens-file"),
+    ("CAUSET_REDIS_PASSWORD", "tokens-file"),
+    ("CAUSET_REQUIREPASS", "tokens-file"),
+    ("CAUSET_SHARDS", "shard-count"),
+    ("CAUSET_DATA", "data-dir"),
+    ("CAUSET_DATA_PATH", "data-dir"),
+    ("CAUSET_DIR", "data-dir"),
+    ("CAUSET_STORAGE_DIR", "data-dir"),
+    ("CAUSET_SECRET", "cluster-secret-file"),
+    ("CAUSET_SECRET_FILE", "cluster-secret-file"),
+    ("CAUSET_REGION", "redis-site"),
+    ("CAUSET_REDIS_REGION", "redis-site"),
+    ("CAUSET_SITE", "redis-site"),
+];
+
+/// The mistakes in a node's settings, one line for each.
+#[derive(Debug, Default)]
+pub(super) struct Mistakes {
+    /// The node does not start with any of these.
+    pub(super) errors: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
-/// Describes the variables that look like settings, but that a node does not read.
-pub(super) fn in_variables(variables: &Variables, given: &[RawSetting]) -> Vec<String> {
-    let is_given = |flag| given.iter().any(|it| it.flag == flag);
-    let has_tokens = is_given("tokens-file") || is_given("credentials");
-    let describe = |name: &str| {
-        if matches!(name, "CAUSET_TOKEN" | "CAUSET_TOKEN_FILE") && !has_tokens {
-            return Some(format!(
-                "{name} is for clients, and this node accepts everyone (did you mean \
-                 CAUSET_TOKENS_FILE?)"
-            ));
+impl Mistakes {
+    pub(super) fn of(settings: &Settings, given: &GivenSettings, variables: &Variables) -> Self {
+        let mut mistakes = Self::in_variables(variables, &given.raw);
+        for raw in &given.raw {
+            mistakes.check_syntax(raw);
+            mistakes.check_effect(raw, settings);
         }
-        let is_known = node_variables()
-            .chain(CLIENT_VARIABLES)
-            .any(|it| it == name);
-        if is_known || name.starts_with(TEST_PREFIX) || is_service_link(name, variables.text(name)?)
-        {
-            return None;
+        mistakes.errors.extend(in_directory(given, settings));
+        let regions = given.regions.as_ref();
+        (mistakes.errors)
+            .extend(regions.and_then(|it| own_node::clone_error(it, settings.address)));
+        (mistakes.errors).extend(placement::queues_without_region(settings));
+        for (is_error, text) in placement::overrides(given) {
+            mistakes.add(is_error, text);
         }
+        (mistakes.warnings).extend(prefixes::warnings(settings, &given.raw));
+        mistakes
+    }
+
+    fn add(&mut self, is_error: bool, text: String) {
+        if is_error {
+            self.errors.push(text);
+        } else {
+            self.warnings.push(text);
+        }
+    }
+
+    /// Finds the variables that look like settings, but that a node does not read.
+    pub(super) fn in_variables(variables: &Variables, given: &[RawSetting]) -> Self {
+        let is_given = |flag| given.iter().any(|it| it.flag == flag);
+        let has_tokens = is_given("tokens-file") || is_given("credentials");
+        let mut mistakes = Self::default();
+        for name in variables.names() {
+            if matches!(name, "CAUSET_TOKEN" | "CAUSET_TOKEN_FILE") && !has_tokens {
+                mistakes.errors.push(format!(
+                    "{name} is for clients, and this node would accept everyone (did you mean \
+                     CAUSET_TOKENS_FILE?)"
+                ));
+            } else if let Some((_, flag)) = SYNONYMS.iter().find(|it| it.0 == name) {
+                let setting = SETTINGS.iter().find(|it| it.flag == *flag);
+                let meant = setting.map_or(*flag, |it| it.variable);
+                let is_covered =
+                    is_given(flag) || flag.ends_with("-file") && is_given("credentials");
+                mistakes.add(
+                    !is_covered,
+                    format!("the variable {name} is not a setting (did you mean {meant}?)"),
+                );
+            } else if !is_expected(name, variables) {
+                mistakes.check_unknown_variable(name, variables, given);
+            }
+        }
+        mistakes
+    }
+
+    fn check_unknown_variable(&mut self, name: &str, variables: &Variables, given: &[RawSetting]) {
         let capitals = name.trim().to_ascii_uppercase().replace('-', "_");
-        let meant = if capitals.starts_with("CAUSET") {
+        let is_ours = capitals.starts_with("CAUSET");
+        let meant = if is_ours {
             closest_variable(&capitals)
         } else {
-            Some(with_misspelled_prefix(&capitals, given)?)
+            with_misspelled_prefix(&capitals, given)
         };
         let name: String = name.chars().take(80).collect();
-        let advice = meant.map(|it| format!(" (did you mean {it}?)"));
-        Some(format!(
-            "the variable {name} is not a setting, and has no effect{}",
-            advice.unwrap_or_default()
-        ))
+        let text = format!("the variable {name} is not a setting");
+        match meant {
+            // A name such as DATA_DIR may belong to another program. One beside the real variable,
+            // such as CAUSET_DATA_DIR_OLD, is probably deliberate.
+            Some(meant) => self.add(
+                meant.strip_prefix(PREFIX) != Some(&capitals)
+                    && variables.text(meant).is_none()
+                    && is_near_miss(&capitals, meant),
+                format!("{text} (did you mean {meant}?)"),
+            ),
+            None if is_ours => self.warnings.push(format!("{text}, and has no effect")),
+            None => {}
+        }
+    }
+
+    /// Finds shell syntax that would be taken literally: a trailing comment, or `~` or `$` in a
+    /// path.
+    fn check_syntax(&mut self, raw: &RawSetting) {
+        let RawSetting { source, text, .. } = raw;
+        let mut later_words = text.split(char::is_whitespace).skip(1);
+        let is_path = (SETTINGS.iter()).any(|it| it.flag == raw.flag && it.is_path());
+        let is_name = |rest: &str| rest.starts_with(|it: char| it.is_alphabetic() || it == '{');
+        let needs_shell = |text: &str| {
+            text.split('/').any(|it| it == "~") || text.split('$').skip(1).any(is_name)
+        };
+        let mut is_error = is_path;
+        let cause = if later_words.any(|it| it.starts_with(['#', ';']) || it.starts_with("//")) {
+            match source {
+                SettingSource::Variable(_) => "a comment needs a line of its own",
+                _ => "it seems to end in a comment",
+            }
+        } else if is_path && needs_shell(text) {
+            // A directory may really have such a name.
+            let mut paths = Path::new(text).ancestors();
+            is_error = !paths.any(|it| needs_shell(&it.to_string_lossy()) && it.exists());
+            "a node expands neither ~ nor $NAME"
+        } else {
+            return;
+        };
+        let mut mistake = format!("the whole value of {source} is {text:?} ({cause})");
+        if is_error && Path::new(text).exists() {
+            mistake.push_str("; that path exists, so move its contents to the intended one");
+        }
+        self.add(is_error, mistake);
+    }
+
+    /// Finds a setting that needs another. That is an error if it promises safety.
+    fn check_effect(&mut self, raw: &RawSetting, settings: &Settings) {
+        let Settings {
+            security, storage, ..
+        } = settings;
+        let (needed, is_error) = match raw.flag {
+            _ if raw.text.is_empty() => return,
+            "plain-http" if security.tls_cert_file.is_none() => {
+                ("--tls-cert-file", security.plain_http == PlainHttp::Refuse)
+            }
+            flag if REDIS_SETTINGS.contains(&flag) && settings.redis_port.is_none() => {
+                ("--redis-port", false)
+            }
+            flag if DISK_SETTINGS.contains(&flag) && storage.data_dir.is_none() => (
+                "--data-dir",
+                flag == "sync" && storage.sync == SyncMode::Always,
+            ),
+            _ => return,
+        };
+        self.add(
+            is_error,
+            format!("{} has no effect without {needed}", raw.source),
+        );
+    }
+}
+
+/// Returns an error if the node would start without data that its operator expects it to keep.
+fn in_directory(given: &GivenSettings, settings: &Settings) -> Option<String> {
+    let Some(raw) = given.find("data-dir") else {
+        let port = given
+            .find("redis-port")
+            .filter(|_| settings.redis_port.is_some())?;
+        return Some(format!(
+            "{} needs --data-dir, because a restart would otherwise lose all keys; give a \
+             directory, or `--data-dir none` (CAUSET_DATA_DIR=none) to keep them only in memory",
+            port.source
+        ));
     };
-    variables.names().filter_map(describe).collect()
+    let file = (given.file.as_ref().map(FileSource::path))
+        .filter(|_| matches!(raw.source, SettingSource::File { .. }));
+    let path = file.unwrap_or(Path::new("")).with_file_name(&raw.text);
+    (raw.is_no_directory() && path.is_dir()).then(|| {
+        format!(
+            "{} asks for no directory, but one named {1} exists; write ./{1} to use it",
+            raw.source, raw.text
+        )
+    })
+}
+
+/// True for a variable of a node, a client, a test or a container platform.
+fn is_expected(name: &str, variables: &Variables) -> bool {
+    node_variables()
+        .chain(CLIENT_VARIABLES)
+        .any(|it| it == name)
+        || name.starts_with(TEST_PREFIX)
+        || is_service_link(name, variables.text(name).unwrap_or_default())
 }
 
 fn node_variables() -> impl Iterator<Item = &'static str> {
     let settings = SETTINGS.iter().map(|it| it.variable);
     settings.chain([CONFIG_VARIABLE, ALONE_VARIABLE])
+}
+
+/// True if `name` is too close to the similar variable `meant` to be another program's, unlike
+/// `CAUSET_REDIS_URL`. Any similar name counts for a path, because an ignored path does the most
+/// harm.
+fn is_near_miss(name: &str, meant: &str) -> bool {
+    let stem = |name: &str| name.trim_start_matches("CAUSET").replace('_', "");
+    let typos_max = (stem(meant).len() / 8).max(1);
+    meant == CONFIG_VARIABLE
+        || (SETTINGS.iter()).any(|it| it.variable == meant && it.is_path())
+        || strsim::osa_distance(&stem(name), &stem(meant)) <= typos_max
+        || strsim::osa_distance(name, meant) <= typos_max
 }
 
 /// Returns the node's environment variable whose name is most similar to `name`, if any is close.
@@ -108,59 +271,26 @@ fn with_misspelled_prefix(name: &str, given: &[RawSetting]) -> Option<&'static s
 /// describe a service or a linked container.
 fn is_service_link(name: &str, value: &str) -> bool {
     let has_part = |parts: &[&str]| parts.iter().any(|it| name.contains(it));
-    let is_url = ["tcp://", "udp://", "sctp://"].map(|it| value.starts_with(it));
     has_part(&["_SERVICE_HOST", "_SERVICE_PORT", "_ENV_"])
         || name.contains("_PORT_") && has_part(&["_TCP", "_UDP", "_SCTP"])
-        || name.ends_with("_PORT") && is_url.contains(&true)
         || name.ends_with("_NAME") && value.starts_with('/')
-}
-
-/// Returns a warning if a setting's value contains shell syntax that was taken literally: a
-/// trailing comment, or `~` or `$` in a path.
-fn in_value(raw: &RawSetting) -> Option<String> {
-    let RawSetting { source, text, .. } = raw;
-    let mut later_words = text.split(char::is_whitespace).skip(1);
-    let is_path = SETTINGS
-        .iter()
-        .any(|it| it.flag == raw.flag && it.is_path());
-    let cause = if later_words.any(|it| it.starts_with(['#', ';']) || it.starts_with("//")) {
-        match source {
-            SettingSource::Variable(_) => "a comment needs a line of its own",
-            _ => "it seems to end in a comment",
-        }
-    } else if is_path && (text.split('/').any(|it| it == "~") || text.contains('$')) {
-        "a node expands neither ~ nor $NAME"
-    } else {
-        return None;
-    };
-    Some(format!("the whole value of {source} is {text:?} ({cause})"))
-}
-
-fn without_effect(settings: &Settings, given: &[RawSetting]) -> Vec<String> {
-    let has_port = settings.redis_port.is_some();
-    let describe = |raw: &RawSetting| {
-        let condition = match raw.flag {
-            _ if raw.text.is_empty() => return None,
-            "plain-http" if settings.security.tls_cert_file.is_none() => "without --tls-cert-file",
-            flag if REDIS_SETTINGS.contains(&flag) && !has_port => "without --redis-port",
-            flag if DISK_SETTINGS.contains(&flag) && settings.storage.data_dir.is_none() => {
-                "without --data-dir"
-            }
-            _ => return None,
-        };
-        Some(format!("{} has no effect {condition}", raw.source))
-    };
-    given.iter().filter_map(describe).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn warnings(block: &str) -> String {
+    fn mistakes(block: &str) -> Mistakes {
         let variables = Variables::from_block(block.replace(' ', "\0").as_bytes());
         let given: Vec<_> = variables.settings().collect();
-        in_variables(&variables, &given).join("\n")
+        Mistakes::in_variables(&variables, &given)
+    }
+
+    /// Returns the warnings for variables that let the node start.
+    fn warnings(block: &str) -> String {
+        let Mistakes { errors, warnings } = mistakes(block);
+        assert_eq!(errors, [""; 0]);
+        warnings.join("\n")
     }
 
     #[test]
@@ -172,18 +302,28 @@ mod tests {
             ("CAUSET_DATA_DIRECTORY", "CAUSET_DATA_DIR"),
             ("causet_data_dir", "CAUSET_DATA_DIR"),
             ("CASUET_DATA_DIR", "CAUSET_DATA_DIR"),
-            ("DATA_DIR", "CAUSET_DATA_DIR"),
+            ("CAUSET_CREDENTIAL", "CAUSET_CREDENTIALS"),
             ("CAUSET_VIEW", "VIEW"),
             ("SHARDCOUNT", "SHARD_COUNT"),
             ("CAUSET_CONFIG_FILE", "CAUSET_CONFIG"),
             ("CAUSET_CLUSTER_SECRET", "CAUSET_CLUSTER_SECRET_FILE"),
+            ("CAUSET_DATA_PATH", "CAUSET_DATA_DIR"),
+            ("CAUSET_DIR", "CAUSET_DATA_DIR"),
+            ("CAUSET_SECRET_FILE", "CAUSET_CLUSTER_SECRET_FILE"),
+            ("CAUSET_REGION", "CAUSET_REDIS_SITE"),
         ] {
-            let line = warnings(&format!("{wrong}=hidden"));
+            let line = mistakes(&format!("{wrong}=hidden")).errors.join("\n");
             assert!(line.contains(wrong), "{wrong}: {line}");
             assert!(line.ends_with(&format!("mean {right}?)")), "{line}");
             assert!(!line.contains("hidden"), "{line}");
         }
         assert!(warnings("CAUSET_XYZZY=1").ends_with("no effect"));
+        for name in ["REDIS_URL", "REDIS_HOST", "LOG_DIR"] {
+            assert!(warnings(&format!("CAUSET_{name}=1")).contains(name));
+        }
+        for block in ["DATA_DIR=a", "CAUSET_DATA_DIR=a CAUSET_DATA_DIR_OLD=b"] {
+            assert!(warnings(block).ends_with("mean CAUSET_DATA_DIR?)"));
+        }
     }
 
     #[test]
@@ -195,6 +335,6 @@ mod tests {
             CAUSET_NAME=/app/causet CAUSET_ENV_VIEW=a CAUSET_EMPTY= \
             PATH=/bin LOG=1 REDIS_PORT=1 ZONE=a CREDENTIALS=a PREVIEW=1";
         assert_eq!(warnings(block), "");
-        assert!(warnings("CAUSET_PORT=8090").contains("CAUSET_PORT"));
+        assert!(format!("{:?}", mistakes("CAUSET_PORT=8090")).contains("CAUSET_PORT"));
     }
 }

@@ -1,4 +1,4 @@
-//! Warns about settings that contradict the `[regions]` table of the configuration file, or that
+//! Finds settings that contradict the `[regions]` table of the configuration file, or that
 //! are unusual in combination with that table.
 
 use std::net::IpAddr;
@@ -7,20 +7,23 @@ use super::args::GivenSettings;
 use crate::config::{RawSetting, Regions, Settings};
 use crate::prose::short_list;
 
-/// Returns a warning for each flag or variable that overrides the zone or Redis site that
-/// `[regions]` gives this node. Such an override is dangerous: a node in the wrong site would grant
-/// locks that the other nodes of its region have already granted.
-pub(super) fn overrides(given: &GivenSettings) -> Vec<String> {
+/// Returns a line for each flag or variable that overrides the zone or Redis site that `[regions]`
+/// gives this node, and whether the line is an error. A node in the wrong site would grant locks
+/// that the other nodes of its region have already granted. A zone may be finer than a region.
+pub(super) fn overrides(given: &GivenSettings) -> Vec<(bool, String)> {
     let derived = (given.overridden.iter()).filter(|it| ["zone", "redis-site"].contains(&it.flag));
     let describe = |listed: &RawSetting| {
-        let winner = given.find(listed.flag)?;
-        Some(format!(
+        let winner = given.find(listed.flag);
+        let winner = winner.filter(|it| !it.text.eq_ignore_ascii_case(&listed.text))?;
+        let mut regions = given.regions.as_ref()?.iter();
+        let names_region = regions.any(|(name, _)| name.to_string() == winner.text);
+        let text = format!(
             "{} is {:?}, but [regions] puts this node into {}",
             winner.source, winner.text, listed.text
-        ))
+        );
+        Some((listed.flag == "redis-site" || names_region, text))
     };
-    let has_table = given.regions.is_some();
-    derived.filter(|_| has_table).filter_map(describe).collect()
+    derived.filter_map(describe).collect()
 }
 
 /// Returns warnings about a configuration with `[regions]` that is unusual, but may be intended.
@@ -28,16 +31,16 @@ pub(super) fn doubts(settings: &Settings, given: &GivenSettings) -> Vec<String> 
     let Some(regions) = &given.regions else {
         return Vec::new();
     };
-    let mut doubts = queues_without_region(settings, regions);
-    doubts.extend(regions_without_queue(settings, regions));
+    let mut doubts = Vec::from_iter(regions_without_queue(settings, regions));
     doubts.extend(nodes_at_redis_port(settings, regions));
     doubts.extend(loopback_only(settings));
     doubts
 }
 
-fn queues_without_region(settings: &Settings, regions: &Regions) -> Vec<String> {
-    let assigned = settings.redis_home.pairs();
-    let unknown = assigned.filter(|(site, _)| regions.iter().all(|(name, _)| name != *site));
+pub(super) fn queues_without_region(settings: &Settings) -> Vec<String> {
+    let listed = &settings.member_regions;
+    let assigned = settings.redis_home.pairs().filter(|_| !listed.is_empty());
+    let unknown = assigned.filter(|(site, _)| listed.values().all(|name| name != *site));
     unknown
         .map(|(site, prefix)| {
             format!("the jobs under {prefix} belong to {site}, which [regions] does not list")

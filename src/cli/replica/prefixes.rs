@@ -29,7 +29,7 @@ pub(super) fn warnings(settings: &Settings, given: &[RawSetting]) -> Vec<String>
 }
 
 fn doubt_about(prefix: &str, flag: &str, settings: &Settings) -> Option<String> {
-    if prefix.contains([';', '|']) {
+    if prefix.contains('|') {
         return Some("is taken for one prefix; separate prefixes by commas".into());
     }
     let Some(rest) = prefix.strip_prefix(REDIS_KEY_ROOT) else {
@@ -40,25 +40,7 @@ fn doubt_about(prefix: &str, flag: &str, settings: &Settings) -> Option<String> 
                 .into()
         });
     };
-    // A prefix without its final slash can also match other database numbers. That happens only for
-    // database 1, because no other number from 0 to 15 is a prefix of another.
-    if rest == "1" {
-        return Some("also covers the databases 10 to 15; for database 1, use redis/1/".into());
-    }
-    if !matches_redis_keys(prefix) {
-        return Some(
-            "matches no key of the Redis port; a database from 0 to 15 and a slash must follow \
-             redis/, as in redis/0/lock:"
-                .into(),
-        );
-    }
     let (database, name) = rest.split_once('/')?;
-    if name.contains(REDIS_KEY_ROOT) {
-        return Some("is taken for one prefix; separate prefixes by commas".into());
-    }
-    if name.contains(['?', '[']) || name.ends_with('%') {
-        return Some("is taken literally; a prefix has no wildcards".into());
-    }
     let lacks_cache = settings.evict == settings.redis_sessions;
     (flag == "redis-sessions" && !name.is_empty() && lacks_cache).then(|| {
         format!(
@@ -93,14 +75,12 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_without_a_database_gets_a_warning_or_an_error() {
+    fn a_prefix_without_a_database_is_refused() {
         for prefix in ["redis/0:lock:", "redis/16/", "redis/01/"] {
-            for flag in ["evict", "redis-global"] {
-                let line = warnings_for(&[(flag, prefix)]).unwrap();
-                assert!(line.starts_with(&format!("--{flag} {prefix} matches no key")));
+            for flag in ["evict", "redis-global", "redis-sessions"] {
+                let error = warnings_for(&[(flag, prefix)]).unwrap_err();
+                assert!(error.to_string().contains("matches no key"), "{error}");
             }
-            let error = warnings_for(&[("redis-sessions", prefix)]).unwrap_err();
-            assert!(error.to_string().contains("matches no key"), "{error}");
         }
         for prefix in ["*", "redis/", "redis/0", "redis/15/"] {
             assert_eq!(warnings_for(&[("redis-sessions", prefix)]).unwrap(), "");
@@ -116,8 +96,7 @@ mod tests {
             ("evict", "db1", "matches no key"),
             ("evict", "/redis/1/", "matches no key"),
             ("evict", "Redis/1/", "matches no key"),
-            ("redis-global", "redis/0/a:;redis/0/b:", "by commas"),
-            ("redis-global", "redis/0/lock:[0-9]", "no wildcards"),
+            ("redis-global", "redis/0/a:|b:", "by commas"),
         ] {
             let line = warnings_for(&[port, (flag, prefix)]).unwrap();
             assert!(line.contains(cause), "{prefix}: {line}");

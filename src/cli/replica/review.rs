@@ -1,8 +1,7 @@
 //! Collects the notes and warnings about a node's settings that the node logs at startup.
 
 use super::args::GivenSettings;
-use super::{exposure, mistakes, placement};
-use crate::cli::variables::Variables;
+use super::{exposure, placement};
 use crate::config::Settings;
 use crate::security::Security;
 use crate::security::directory::CredentialsDirectory;
@@ -20,16 +19,16 @@ pub(super) struct Review {
 
 impl Review {
     /// Reviews `settings`, and changes them in two ways: fits the default limits to `memory` bytes,
-    /// and records the likely mistakes for the status report. A limit that the operator has set
+    /// and records the likely `mistakes` for the status report. A limit that the operator has set
     /// never changes.
     pub(super) fn of(
         settings: &mut Settings,
         given: &GivenSettings,
-        variables: &Variables,
+        mistakes: Vec<String>,
         security: &Security,
         memory: Option<u64>,
     ) -> Self {
-        let mut warnings = mistakes::all(settings, given, variables);
+        let mut warnings = mistakes;
         settings.warnings = warnings.iter().take(REPORTED_MAX).cloned().collect();
         // The following warnings stay out of the status report. Each condition may be intended, or
         // the status has its own check for it.
@@ -41,6 +40,13 @@ impl Review {
             warnings.extend(settings.memory_warning(memory, &given.raw));
         }
         warnings.extend(exposure::warning(settings, security));
+        if settings.is_redis_loopback_only() {
+            warnings.push(
+                "the Redis port serves only this machine, because the node has no tokens; set \
+                 --tokens-file, or `--listen all` to serve everyone"
+                    .to_owned(),
+            );
+        }
         Self { notes, warnings }
     }
 
@@ -57,7 +63,7 @@ impl Review {
 fn notes(settings: &Settings, given: &GivenSettings) -> Vec<String> {
     let file = given.file.iter();
     let mut notes: Vec<_> = file
-        .map(|it| format!("the configuration file is {}", it.display()))
+        .map(|it| format!("the configuration file is {}", it.path().display()))
         .collect();
     notes.extend(given.overridden.iter().filter_map(|it| {
         let winner = given.find(it.flag)?.source;

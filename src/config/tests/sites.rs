@@ -84,10 +84,9 @@ fn the_site_of_the_global_keys_is_unknown_unless_it_is_named() {
 }
 
 #[test]
-fn a_site_is_accepted_beside_a_service_link_of_kubernetes() {
-    let link = ("CAUSET_REDIS_PORT", "tcp://10.96.0.7:6379");
+fn a_site_is_accepted_without_a_redis_port() {
     let announce = ("--redis-announce", "example.org");
-    let settings = validated(&[ADDRESS, link, SITE, announce]).unwrap();
+    let settings = validated(&[ADDRESS, SITE, announce]).unwrap();
     assert_eq!(settings.redis_port, None);
 }
 

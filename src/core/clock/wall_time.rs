@@ -9,6 +9,11 @@
 //! stays usable. When its wall clock jumps, the node discards these readings, because all clocks
 //! may have jumped together. After a start or a jump, the time is *pending* until new heartbeats
 //! confirm or overrule it, for at most 500 ms.
+//!
+//! A clock that is ahead by less than the allowed drift is not overruled, and its timestamps would
+//! move the other nodes' time in jumps. Every node therefore adds that clock's *lead* to the time
+//! of its own requests. When the clock is corrected, the lead shrinks slowly. A timestamp from the
+//! future counts as a reading of such a clock, so time keeps its rate after a restart too.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +31,12 @@ const SET_BACK_AFTER_MS: Millis = 1_000;
 /// How long a node keeps using the last clock reading of a peer that has gone silent. After an
 /// hour, the monotonic clocks of the two nodes may have drifted apart.
 const SAMPLE_MAX_AGE_MS: Millis = 3_600_000;
+
+/// A smaller lead is ignored, because it cannot be told from the errors of its measurement.
+const LEAD_MIN_MS: u64 = 50;
+
+/// A lead that no clock has any more shrinks by one millisecond in this many.
+const SLEW_PERIOD_MS: Millis = 100;
 
 /// Whether other members' clocks confirm a [`WallTime`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,11 +58,19 @@ pub struct WallTime {
     /// The reading of the node's own wall clock. It differs from `ms` while a majority of members
     /// overrules the node's clock, and just after that clock has jumped.
     pub raw_ms: u64,
+    /// How far the fastest tolerated clock is ahead of `ms`.
+    pub lead_ms: u64,
     /// Whether other members confirm `ms`.
     pub support: TimeSupport,
 }
 
 impl WallTime {
+    /// Returns the time for requests and new timestamps, which is about the same at all members.
+    /// Nothing irreversible may go by it, because one wrong clock can advance it.
+    pub fn present_ms(self) -> u64 {
+        self.ms + self.lead_ms
+    }
+
     /// Returns how many milliseconds the local clock is ahead of the time that a majority of
     /// members agrees on. The result is negative if the local clock is behind. It is 0 unless the
     /// majority has overruled the local clock.
@@ -95,6 +114,11 @@ pub struct ClockVote {
     /// Two values from the last call of `read`: the local wall clock, and the wall time that the
     /// call returned. Both are offsets from the monotonic clock.
     last: Option<(i64, i64)>,
+    /// The offset of the fastest tolerated clock, and the time of that reading. It is the one that
+    /// is still furthest ahead after slewing. `None` before the first.
+    fastest: Option<(i64, Millis)>,
+    /// A timestamp, in milliseconds, that the next call of `read` takes for a clock's reading.
+    reached_ms: Option<u64>,
     /// The deadline for peers to check the local clock after a start or a jump, or `None` if no
     /// check is pending.
     pending_until: Option<Millis>,
@@ -110,6 +134,8 @@ impl ClockVote {
             samples: BTreeMap::new(),
             verdict: None,
             last: None,
+            fastest: None,
+            reached_ms: None,
             pending_until: Some(now + PENDING_MAX_MS),
         }
     }
@@ -128,6 +154,11 @@ impl ClockVote {
             *sample = fresh;
         }
         self.verdict = None;
+    }
+
+    /// Records that the hybrid logical clock has moved up to a stored or received timestamp.
+    pub fn record_timestamp(&mut self, ms: u64) {
+        self.reached_ms = Some(ms);
     }
 
     /// Sets the members whose clocks are compared. `members` is sorted and includes this node.
@@ -162,13 +193,48 @@ impl ClockVote {
         self.pending_until = self
             .pending_until
             .filter(|_| support == TimeSupport::Pending);
-        self.verdict = Some(verdict);
+        let has_news = self.verdict.replace(verdict).is_none();
         self.last = Some((own, in_use));
         WallTime {
             ms: now.saturating_add_signed(in_use),
             raw_ms,
+            lead_ms: self.follow_fastest(in_use, has_news, now),
             support,
         }
+    }
+
+    /// Returns the lead over the offset `in_use`. The peers' clocks are looked at again if there
+    /// are new samples.
+    fn follow_fastest(&mut self, in_use: i64, has_news: bool, now: Millis) -> u64 {
+        let limit = in_use.saturating_add_unsigned(self.max_drift_ms);
+        let slewed = self.fastest.map(|(offset, since)| {
+            offset.saturating_sub_unsigned(now.saturating_sub(since) / SLEW_PERIOD_MS)
+        });
+        let slewed = slewed.filter(|it| *it <= limit);
+        let reached = self.reached_ms.take().map(|it| offset(it, now));
+        let mut current = reached
+            .filter(|it| *it <= limit)
+            .unwrap_or(in_use)
+            .max(in_use);
+        if has_news {
+            let peers = self.samples.values().map(|it| it.offset);
+            current = peers.filter(|it| *it <= limit).fold(current, i64::max);
+        }
+        let fastest = slewed.filter(|it| *it > current).unwrap_or_else(|| {
+            self.fastest = Some((current, now));
+            current
+        });
+        let lead_ms = fastest.abs_diff(in_use);
+        if lead_ms < LEAD_MIN_MS { 0 } else { lead_ms }
+    }
+
+    /// Returns how far this node's time is behind the fastest clock of all. Slow links can only
+    /// lower the result.
+    pub fn lag_ms(&self) -> u64 {
+        self.last.map_or(0, |(own, in_use)| {
+            let peers = self.samples.values().map(|it| it.offset);
+            peers.fold(own.max(in_use), i64::max).abs_diff(in_use)
+        })
     }
 
     /// Estimates the wall time at `now` without reading the wall clock. Adds the elapsed monotonic
@@ -276,6 +342,29 @@ mod tests {
                 (EPOCH_MS, TimeSupport::Majority)
             );
         }
+    }
+
+    #[test]
+    fn a_tolerated_lead_is_followed_at_once_and_given_up_slowly() {
+        let mut vote = confirmed();
+        let mut lead_after = |ahead_ms, now| {
+            record_peers(&mut vote, &[EPOCH_MS, EPOCH_MS + ahead_ms], now);
+            vote.read(EPOCH_MS + now, now).lead_ms
+        };
+        assert_eq!(lead_after(LEAD_MIN_MS - 1, 10), 0);
+        assert_eq!(lead_after(10_000, 1_000), 10_000);
+        assert_eq!(lead_after(10_000, 9_000), 10_000);
+        lead_after(0, 10_000);
+        assert_eq!(lead_after(0, 110_000), 9_000);
+        assert_eq!(lead_after(DAY_MS, 2_000_000), 0);
+    }
+
+    #[test]
+    fn the_present_does_not_go_back_with_the_own_clock() {
+        let mut vote = ClockVote::new(DRIFT_MS, 1, 0);
+        vote.read(EPOCH_MS, 0);
+        let wall = vote.read(EPOCH_MS - 9_000, 1_000);
+        assert_eq!(wall.present_ms(), EPOCH_MS + 990);
     }
 
     #[test]

@@ -258,6 +258,10 @@ impl<'a> KeyGarbage<'a> {
                 cells.extend(rewrite.map(|it| (it.cell.name.clone(), it.cell.id)));
             }
         }
+        if self.includes_version(garbage) {
+            let removal = self.incarnations.version_removal();
+            cells.extend(removal.map(|it| (it.name.clone(), it.id)));
+        }
         cells
     }
 

@@ -328,9 +328,18 @@ impl Incarnations {
         let written = self
             .ttl_override(Incarnation::begun_by(id))
             .map_or(id, |ttl_override| ttl_override.id);
+        let written = self
+            .version_removal()
+            .map_or(written, |it| it.id.max(written));
         let own = written.timestamp.max(self.version_lifetime().deadline);
         let rewrite = self.string_incarnations().find(|it| it.is_rewrite());
         Some(rewrite.map_or(own, StringIncarnation::due_at))
+    }
+
+    /// Returns the tombstone by which an observed remove has ended the key's version.
+    pub(super) fn version_removal(&self) -> Option<&Arc<Cell>> {
+        let rewrite = self.strings()?.get(&CellName::Rewrite(self.version_id()?));
+        rewrite.filter(|it| it.is_tombstone())
     }
 
     fn version_lifetime(&self) -> ValueLifetime {
@@ -451,10 +460,10 @@ impl Incarnations {
             .is_some_and(|it| matches!(it.cell.name, CellName::String(_)))
     }
 
-    /// True if the key's value is a Redis string: a string cell, or a PUT of raw bytes in place of
-    /// JSON.
+    /// True if the key's value is a Redis string other than an integer: a string cell, or a PUT of
+    /// raw bytes in place of JSON.
     pub(super) fn has_string_value(&self) -> bool {
-        self.leader().is_some() || self.value().is_some_and(Value::is_raw)
+        self.leader().is_some_and(|it| !it.is_counter()) || self.value().is_some_and(Value::is_raw)
     }
 
     /// Returns the key's Redis string and that string's TTL override, if any. Returns `None` if the

@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use self::answering::{AnswerBudget, Answering};
 use self::editing::ResolvedEdit;
-use super::KeyCells;
 use super::collection::Collection;
 use super::collection::version_parts::{MergedPart, PartRanges, VersionParts};
 use super::list::Elements;
+use super::parts::LiveParts;
+use super::{KeyCells, PatchContext};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{
@@ -22,6 +23,7 @@ use crate::core::request::{
 use crate::core::write::Value;
 use crate::core::write::boxes::is_box_name;
 use crate::core::write::cell::{NameRef, ValueType};
+use crate::core::write::decimal::Decimal;
 use crate::core::write::element::ElementKind;
 use crate::core::write::patch::WHOLE_BYTES_MAX;
 
@@ -125,6 +127,44 @@ impl<'a> KeyView<'a> {
 
     pub(crate) fn kind(&self) -> RedisType {
         self.collection().kind()
+    }
+
+    /// True if an observed remove applies to the key, which has these `cells`. Any other key needs
+    /// a DELETE.
+    ///
+    /// A key with a TTL may be a session, of which nothing may survive a logout, unless it is a
+    /// counter, or has only counts or elements. The version of a cache entry must be deleted, because the conflicts of
+    /// such entries are found by their versions.
+    pub(crate) fn allows_observed_remove(
+        &self,
+        cells: &KeyCells,
+        is_cache_entry: bool,
+        context: PatchContext,
+    ) -> bool {
+        let has_version = cells.incarnations.value_at(self.now).is_some();
+        let number = self.string().and_then(Decimal::of_value);
+        let takes_additions = match self.kind() {
+            RedisType::Set | RedisType::SortedSet if !has_version => return true,
+            RedisType::Stream => false,
+            RedisType::String => number.is_some(),
+            _ => true,
+        };
+        let needs_delete = has_version && (is_cache_entry || cells.incarnations.leader().is_some());
+        let is_counter = number == Some(Decimal::default())
+            || (cells.live_parts(self.now)).is_some_and(LiveParts::has_increments);
+        let may_be_session = self.until < Timestamp::MAX
+            && (has_version && !is_counter || self.has_assigned_fields());
+        takes_additions && context.is_upgraded && !needs_delete && !may_be_session
+    }
+
+    /// True for a hash with a field that was set, and not only incremented.
+    fn has_assigned_fields(&self) -> bool {
+        let mut buckets = self
+            .collection()
+            .cells
+            .into_iter()
+            .flat_map(LiveParts::buckets);
+        self.kind() == RedisType::Hash && buckets.any(|it| it.sums.plain() > 0)
     }
 
     /// Returns the text that key listings and watches show in place of an oversized value.

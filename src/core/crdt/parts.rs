@@ -159,7 +159,7 @@ impl Parts {
         cell: StoredCell,
         incarnations: &Incarnations,
     ) -> Option<StoredCell> {
-        self.writes.add(cell.id());
+        cell.ids().for_each(|id| self.writes.add(id));
         self.newest = self.newest.max(Some(cell.id()));
         self.store(cell, incarnations)
     }

@@ -143,7 +143,7 @@ impl KeyCells {
         let mut bytes = 0;
         while let Some(cell) = cells.next() {
             range.examined += 1;
-            if peer.wants(&cell.id()) {
+            if cell.ids().any(|id| peer.wants(&id)) {
                 let change = CellChange::storing(cell.to_cell(), |id| peer.clock.covers(id));
                 bytes += change.bytes() + Write::CELL_WEIGHT;
                 range.changes.push(change);

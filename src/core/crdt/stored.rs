@@ -26,6 +26,7 @@ use crate::core::accounting::weights;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::Value;
+use crate::core::write::cell::reset::RESET_BYTES;
 use crate::core::write::cell::{Cell, CellContent, CellName, FieldCopy, NameRef, hash_with_id};
 use crate::core::write::decimal::Decimal;
 use crate::core::write::element::is_mark;
@@ -63,7 +64,8 @@ impl From<Arc<Cell>> for StoredCell {
 /// if such a cell is stored whole, without a shared template.
 fn text_of(cell: &Cell, label: &str, json: &[u8]) -> PartText {
     let text = match (&cell.name, cell.share()) {
-        (CellName::Share(..), Some(share)) => PartText::new(label, &share_bytes(share)),
+        _ if cell.reset().is_some() => return PartText::Unused,
+        (CellName::Share(..), Some(share)) => PartText::new(label, &share_bytes(&share)),
         (
             CellName::Member(_)
             | CellName::Field(_)
@@ -109,7 +111,9 @@ impl StoredCell {
         let text = text_of(&blank, label, json);
         if matches!(text, PartText::Unused) {
             blank.name = blank.name.with_label(label.into());
-            blank.content = field_of(json);
+            if blank.reset().is_none() {
+                blank.content = field_of(json);
+            }
             return Arc::new(blank).into();
         }
         let timestamp = std::mem::take(&mut blank.id.timestamp);
@@ -163,7 +167,10 @@ impl StoredCell {
 
     /// See [`Cell::share`].
     pub(super) fn share(&self) -> Option<Share> {
-        let mut share = *self.shared.share()?;
+        let mut share = self.shared.share()?;
+        if !self.takes_template() {
+            return Some(share);
+        }
         let (first, amount) = self.text.json().split_first_chunk()?;
         share.first.timestamp = Timestamp::from_bytes(*first);
         share.amount = share
@@ -263,6 +270,16 @@ impl StoredCell {
         }
     }
 
+    /// See [`Cell::ids`].
+    pub(super) fn ids(&self) -> impl Iterator<Item = WriteId> + use<> {
+        std::iter::once(self.id()).chain(self.shared.ids().skip(1))
+    }
+
+    /// Returns the latest increment of a total or a share.
+    pub(super) fn increment_id(&self) -> WriteId {
+        (self.shared.reset()).map_or_else(|| self.id(), |it| it.latest.id)
+    }
+
     /// See [`Cell::first_id`].
     pub(super) fn first_id(&self) -> WriteId {
         match self.shared.name {
@@ -325,7 +342,12 @@ impl StoredCell {
     /// See [`Cell::bytes`].
     pub(super) fn bytes(&self) -> usize {
         let name = &self.shared.name;
-        name.bytes() - name.label().len() + self.name().label().len() + self.json().len()
+        let content = self.json().len() + self.reset_bytes();
+        name.bytes() - name.label().len() + self.name().label().len() + content
+    }
+
+    fn reset_bytes(&self) -> usize {
+        self.shared.reset().map_or(0, |_| RESET_BYTES)
     }
 
     /// Returns the memory of the cell, not counting a template that it shares with other cells.
@@ -354,11 +376,12 @@ impl StoredCell {
             Some(Basis::Patch(_)) => size_of::<WriteId>(),
             _ => 0,
         };
-        weights::CELL_ENTRY + weights::CELL + label + value + basis
+        weights::CELL_ENTRY + weights::CELL + label + value + basis + self.reset_bytes()
     }
 
-    /// Hashes the name and the write ID. The result is the same on every replica.
+    /// Hashes the name and the write IDs. The result is the same on every replica.
     pub(super) fn fingerprint(&self) -> u64 {
-        hash_with_id(self.name().label(), self.id())
+        let hashes = self.ids().map(|id| hash_with_id(self.name().label(), id));
+        hashes.fold(0, u64::wrapping_add)
     }
 }

@@ -29,11 +29,10 @@ use std::sync::Arc;
 use rand::rngs::ChaCha8Rng;
 
 pub use self::effect::{
-    ForgetBlocker, ForgetReason, MembershipEffect, MembershipEvent, MembershipSnapshot,
+    ForgetBlocker, ForgetReason, MemberNotes, MembershipEffect, MembershipEvent, MembershipSnapshot,
 };
 pub use self::heartbeats::SenderState;
 pub use self::maps::{MapChange, MapOutcome};
-pub use self::notes::MemberNotes;
 use self::peer::{PeerRecord, PeerStatus};
 use crate::core::Millis;
 use crate::core::collect::CollectTree;
@@ -115,7 +114,7 @@ pub struct Membership {
     cluster: ClusterState,
     regions: KnownRegions,
     upgrade: UpgradeCheck,
-    /// The notes that [`Membership::review_notes`] returned last.
+    /// The notes of the last [`MembershipEffect::StoreNotes`].
     stored_notes: MemberNotes,
     /// The address and generation that wrote the checkpoint from which this node started, if any.
     previous_identity: Option<(Member, Generation)>,
@@ -457,6 +456,7 @@ impl Membership {
             removed: self.is_removed(),
             links: links.collect(),
             shard_peers,
+            is_upgraded: self.is_upgraded(),
         }
     }
 }

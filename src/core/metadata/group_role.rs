@@ -20,6 +20,9 @@ pub enum GroupRole {
     /// Like `InSteps`, but within a span, whose writes are replicated atomically. The write is also
     /// accepted if memory is short, because a span's size is limited.
     InSpan = 4,
+    /// A write of a worker's record of the job that it has just popped. The pop has freed about as
+    /// much room, so the write may exceed even the reserve.
+    Prepaid = 5,
 }
 
 impl GroupRole {
@@ -30,6 +33,7 @@ impl GroupRole {
             Self::Admitted,
             Self::InSteps,
             Self::InSpan,
+            Self::Prepaid,
         ]
         .into_iter()
         .find(|it| *it as u64 == number)
@@ -42,6 +46,6 @@ impl GroupRole {
 
     /// True if the write's group has already made other writes.
     pub fn continues_group(self) -> bool {
-        self >= Self::InSteps
+        matches!(self, Self::InSteps | Self::InSpan)
     }
 }

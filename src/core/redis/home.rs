@@ -13,6 +13,7 @@
 //! assigned keys, and `returns` those for a site that has been away.
 
 mod detour_search;
+mod moves;
 mod office;
 mod pauses;
 mod peers;
@@ -23,6 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use self::detour_search::{CARRIER_AGE_MS, Carrier, DetourSearch};
+pub use self::moves::SiteNotes;
 use self::office::Office;
 pub use self::office::PromotionRefusal;
 pub use self::pauses::Pauses;
@@ -36,7 +38,7 @@ use crate::core::clock::Clock;
 pub use crate::core::id::Scope;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::ReplicaHealth;
-use crate::core::roles::{Assignments, KeyHome};
+use crate::core::roles::{KeyHome, KeyRoles};
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::election::{ElectionMessage, RosterRecord, Term, Voter};
 use crate::core::wire::relay::{Condition, Resumption, SiteMember, SiteReport};
@@ -103,7 +105,12 @@ pub struct Homes {
     awaits_sites_since: Option<Millis>,
     /// The latest order to resume that this node has obeyed as the home.
     resumed_by: Option<Resumption>,
-    assignments: Assignments,
+    /// The roles of the keys, under which commands are routed.
+    pub roles: Arc<KeyRoles>,
+    /// The number of sites in the table `[regions]`; zero without that table.
+    pub listed_sites: usize,
+    /// How often another site has released keys that have moved to this one.
+    pub key_moves: u64,
     /// The site that the settings name for the global keys.
     global_site: Option<Zone>,
     /// The prefixes and the word of the global keys, as the report names them.
@@ -131,7 +138,9 @@ impl Homes {
             home_seen_at: None,
             awaits_sites_since: None,
             resumed_by: None,
-            assignments: Assignments::default(),
+            roles: Arc::default(),
+            listed_sites: 0,
+            key_moves: 0,
             global_site: None,
             global_names: KeyPrefixes::default(),
             outbox: Vec::new(),
@@ -176,6 +185,7 @@ impl Homes {
     pub fn end_step(&mut self, now: Millis) -> Vec<(Zone, Outgoing)> {
         self.review_office(now);
         self.review_takeovers();
+        self.review_moves();
         self.review_return(now);
         if matches!(self.place_in_site(now), Place::Here | Place::Home(_)) {
             self.home_seen_at = Some(now);
@@ -236,6 +246,12 @@ impl Homes {
     /// all writes of that site, and the whole site afterwards sees the writes that its reply shows.
     pub fn place(&self, keys: KeyHome, is_decision: bool, now: Millis) -> Place {
         let place = self.place_in_site(now);
+        // The settings have changed since the command was routed, so its client must repeat it.
+        if let KeyHome::Assigned(index) = keys
+            && self.roles.assignments.prefixes_at(index).is_empty()
+        {
+            return Place::OutOfReach;
+        }
         let site = match self.site_of(keys) {
             _ if keys == KeyHome::Site => return place,
             None => return Place::NoGlobalSite,
@@ -364,6 +380,7 @@ impl Homes {
 mod tests {
     mod assigned_keys;
     mod choice;
+    mod moves;
     mod node;
     mod places;
     mod returns;

@@ -59,6 +59,7 @@ impl Timekeeper {
             last_wall: WallTime {
                 ms: 0,
                 raw_ms: 0,
+                lead_ms: 0,
                 support: TimeSupport::Pending,
             },
             hlc: Timestamp::ZERO,
@@ -79,6 +80,7 @@ impl Timekeeper {
     /// Restores the state that a checkpoint has saved, after a restart.
     pub(super) fn resume(&mut self, hlc: Timestamp, checked_ms: u64, now: Millis) {
         self.hlc = hlc;
+        self.vote.record_timestamp(hlc.ms());
         self.checked.set(checked_ms, now);
     }
 
@@ -99,8 +101,12 @@ impl Timekeeper {
 
     /// Moves the hybrid logical clock up to the timestamps of a peer's writes.
     pub(super) fn observe(&mut self, writes: &[Write]) {
+        let before_ms = self.hlc.ms();
         for write in writes {
             self.record_write(write.id().timestamp);
+        }
+        if self.hlc.ms() > before_ms {
+            self.vote.record_timestamp(self.hlc.ms());
         }
     }
 
@@ -149,7 +155,7 @@ impl Timekeeper {
     }
 
     pub(super) fn pin(&mut self, time: Timestamp, now: Millis) -> TimePin {
-        self.pins.add(time, now)
+        self.pins.add(time, self.last_wall.lead_ms, now)
     }
 
     /// Returns the wall time that this node reports to its peers: `wall`, or the earliest time that
@@ -182,7 +188,7 @@ impl Timekeeper {
         }
     }
 
-    /// Returns the maximum of the wall time, the timestamps of the applied writes, and the
+    /// Returns the maximum of the present time, the timestamps of the applied writes, and the
     /// timestamps in `seen`.
     ///
     /// If a majority confirms `wall`, this function ignores timestamps more than twice
@@ -192,7 +198,7 @@ impl Timekeeper {
         let limit = self.time_limit(wall);
         let seen = seen.into_iter().chain([self.hlc, self.plausible_write]);
         let plausible = seen.filter(|timestamp| *timestamp <= limit);
-        plausible.fold(Timestamp::from_ms(wall.ms), Timestamp::max)
+        plausible.fold(Timestamp::from_ms(wall.present_ms()), Timestamp::max)
     }
 
     /// Returns the latest timestamp that a correct clock can have produced.
@@ -253,6 +259,22 @@ mod tests {
         let first = time.next_timestamp(Timestamp::ZERO, 10);
         assert!(first > Timestamp::from_ms(900));
         assert!(time.next_timestamp(Timestamp::ZERO, 10) > first);
+    }
+
+    #[test]
+    fn time_runs_on_from_a_stored_or_received_timestamp_within_the_drift() {
+        let raises: [fn(&mut Timekeeper, u64); 2] = [
+            |time, ms| time.resume(Timestamp::from_ms(ms), 0, 0),
+            |time, ms| time.observe(&[write_after(2, ms, &[])]),
+        ];
+        for raise in raises {
+            for (ms, expected) in [(11_000, 11_990), (500, 2_000), (62_000, 2_000)] {
+                let mut time = Timekeeper::new(60_000, 1, 0);
+                raise(&mut time, ms);
+                time.wall_time(1_000, 0);
+                assert_eq!(time.wall_time(2_000, 1_000).present_ms(), expected);
+            }
+        }
     }
 
     #[test]

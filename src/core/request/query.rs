@@ -76,6 +76,7 @@ pub enum KeyQuery {
         /// The fields or members to look up. A label may occur more than once.
         labels: Vec<Arc<str>>,
         /// True if the owner's answer must include the values, and not only tell which parts exist.
+        /// It always includes a value that consists of increments alone.
         has_contents: bool,
     },
     /// Asks for one page of the fields or members, in the order of their labels.

@@ -18,8 +18,8 @@ struct Assignment {
     is_queue: bool,
 }
 
-/// The key prefixes whose Redis commands must run in a specific site. Job queues are listed first,
-/// so they take precedence. The default assigns no prefix. Cheap to clone.
+/// The key prefixes whose Redis commands must run in a specific site. Job queues take precedence.
+/// The default assigns no prefix. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assignments(Arc<[Assignment]>);
 
@@ -36,19 +36,29 @@ impl Assignments {
         Self(by_site(pairs, true).chain(self.0.iter().cloned()).collect())
     }
 
-    /// True if no key is assigned.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Returns the assignments of `next`, under indexes that agree with those of `self`, which
+    /// waiting commands still hold. An assignment that has lost a prefix keeps its index, but has
+    /// no prefixes any more.
+    #[must_use]
+    pub fn succeeded_by(&self, next: &Self) -> Self {
+        let mut added = next.0.to_vec();
+        let successor = |old: &Assignment| {
+            let found = added.iter().position(|it| it.includes(old));
+            found.map_or_else(|| old.emptied(), |at| added.remove(at))
+        };
+        let kept: Vec<_> = self.0.iter().map(successor).collect();
+        Self(kept.into_iter().chain(added).collect())
     }
 
-    /// Returns the number of assignments. [`Assignments::index_of`] returns only smaller numbers.
-    pub fn len(&self) -> usize {
-        self.0.len()
+    /// True if no key is assigned.
+    pub fn is_empty(&self) -> bool {
+        self.pairs().next().is_none()
     }
 
     /// Returns the index of the assignment that covers `key`.
     pub fn index_of(&self, key: &Key) -> Option<usize> {
-        self.0.iter().position(|it| it.prefixes.contains(key))
+        let covering = (0..self.0.len()).filter(|it| self.0[*it].prefixes.contains(key));
+        covering.max_by_key(|it| self.0[*it].is_queue)
     }
 
     /// Returns the site of the assignment at `index`, which comes from [`Assignments::index_of`].
@@ -93,6 +103,18 @@ impl Assignments {
 }
 
 impl Assignment {
+    fn includes(&self, old: &Self) -> bool {
+        let has = |prefix| self.prefixes.iter().any(|it| it == prefix);
+        (&self.site, self.is_queue) == (&old.site, old.is_queue) && old.prefixes.iter().all(has)
+    }
+
+    fn emptied(&self) -> Self {
+        Self {
+            prefixes: KeyPrefixes::default(),
+            ..self.clone()
+        }
+    }
+
     fn pairs(&self) -> impl Iterator<Item = (&Zone, &str)> {
         self.prefixes.iter().map(|it| (&self.site, it))
     }

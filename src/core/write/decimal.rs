@@ -8,6 +8,8 @@ use std::fmt::NumBuffer;
 
 use serde::{Deserialize, Serialize};
 
+use super::Value;
+
 const DECIMALS: usize = 17;
 const ONE: i128 = 100_000_000_000_000_000;
 /// The exclusive limit on a number's magnitude: 10^19, in units of 10^-17. The limit admits all
@@ -30,6 +32,12 @@ impl Decimal {
     /// and for a number that [does not fit](Self::fits).
     pub fn parse(text: &[u8]) -> Option<Self> {
         Some(round(text)?.0)
+    }
+
+    /// Parses a stored Redis string.
+    pub(crate) fn of_value(value: &Value) -> Option<Self> {
+        let is_short = value.expanded_size() <= NUMBER_BYTES_MAX;
+        Self::parse(&is_short.then(|| value.string_bytes())??)
     }
 
     /// Like [`Decimal::parse`], but returns `None` for a score so close to zero that rounding it to
@@ -69,6 +77,15 @@ impl Decimal {
             Some(integer) => integer as f64,
             None => self.to_string().parse().unwrap_or_default(),
         }
+    }
+
+    /// Returns the number in units of 10^-17.
+    pub(crate) fn units(self) -> i128 {
+        self.0
+    }
+
+    pub(crate) fn of_units(units: i128) -> Self {
+        Self(units)
     }
 
     pub(crate) fn to_bytes(self) -> [u8; 16] {

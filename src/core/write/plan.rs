@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::write::cell::reset::ResetCount;
 use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
 use crate::core::write::decimal::Decimal;
 use crate::core::write::incarnation::{Basis, Incarnation, IncarnationTag};
@@ -53,7 +54,9 @@ pub struct PatchPlan {
     pub ended: Vec<CellName>,
     /// The changes to shares (per-writer totals): the share to which an increment adds, or the
     /// shares that a patch removes.
-    pub shares: Box<[PlannedShare]>,
+    pub shares: Vec<PlannedShare>,
+    /// The totals and shares whose increments the write removes, as far as it has seen them.
+    pub resets: Vec<Arc<Cell>>,
     /// True if the names of the patch's fields, or of its `$initial` increment, include their
     /// incarnation. Each incarnation then has its own copy.
     pub is_named_by_incarnation: bool,
@@ -137,9 +140,11 @@ impl PatchPlan {
             .map(ttl_override);
         let end = |name: &CellName| cells.change(name.clone(), CellContent::Removed);
         let shares = self.shares.iter().map(|it| cells.share(it));
+        let reset = |seen: &Arc<Cell>| CellChange::Continue(ResetCount::removing(seen, id).into());
         let others = ttl_overrides
             .chain(self.ended.iter().map(end))
-            .chain(shares);
+            .chain(shares)
+            .chain(self.resets.iter().map(reset));
         if let Some(string) = &self.string {
             let name = string.name.clone().unwrap_or(CellName::String(id));
             let saved = cells.change(name, CellContent::Field(string.value.clone()));

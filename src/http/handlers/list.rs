@@ -6,7 +6,7 @@ use actix_web::http::StatusCode;
 use crate::core::id::Key;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::{KeyOrder, ListQuery};
-use crate::core::wire::forward::InvalidRequest;
+use crate::core::wire::forward::{InvalidRequest, KvsMethod};
 use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::response::{JsonParts, end_with_causality, push_array, push_string};
@@ -29,6 +29,7 @@ pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse,
     let body = request
         .client_body()
         .map_err(InvalidRequest::UnreadableBody)?;
+    body.check_names(KvsMethod::Get)?;
     let metadata = request.metadata(body.metadata)?;
     let (query, wanted) =
         parse_query(request.http.query_string()).map_err(ApiError::MalformedQuery)?;

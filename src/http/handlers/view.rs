@@ -63,6 +63,9 @@ impl<'a> NodeBody<'a> {
     pub(super) fn parse(body: &'a [u8]) -> Result<Self, ApiError> {
         let members = json::members(body, ["socket-address", "forget"]);
         let members = members.map_err(|detail| ApiError::MalformedAddress(Some(detail)))?;
+        if let Some(wrong) = members.variant_of(1) {
+            return Err(ApiError::MistakenMember(json::misspelled(wrong, "forget")));
+        }
         let [address, forget] = members.known;
         let text = address.and_then(|json| serde_json::from_str::<String>(json.get()).ok());
         let address = text.and_then(|text| text.parse().ok());

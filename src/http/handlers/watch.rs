@@ -9,7 +9,7 @@ use actix_web::http::header::CACHE_CONTROL;
 use futures::{StreamExt, stream};
 
 use crate::core::watch::{Cursor, MalformedCursor, WatchQuery};
-use crate::core::wire::forward::InvalidRequest;
+use crate::core::wire::forward::{InvalidRequest, KvsMethod};
 use crate::http::connection_state::ConnectionState;
 use crate::http::error::ApiError;
 use crate::http::request::{LAST_EVENT_ID, Request};
@@ -69,6 +69,7 @@ fn parse(request: &Request<'_>) -> Result<WatchRequest, ApiError> {
     let body = request
         .client_body()
         .map_err(InvalidRequest::UnreadableBody)?;
+    body.check_names(KvsMethod::Get)?;
     let metadata = request.metadata(body.metadata)?;
     let parsed = parse_query(request.http.query_string());
     let (query, parameter) = parsed.map_err(ApiError::MalformedQuery)?;

@@ -196,7 +196,7 @@ pub(crate) async fn bitop(context: &mut Context<'_>, call: Call<'_>) -> CommandR
             "BITOP NOT must be called with a single source key.",
         ));
     }
-    let room = context.port.bodies.reservation();
+    let room = context.working_memory();
     let mut result = Vec::new();
     for (index, source) in call.keys[1..].iter().enumerate() {
         let step = if index == 0 && operator == Operator::And {

@@ -34,11 +34,11 @@ pub(crate) fn hello(context: &mut Context, call: Call) -> CommandResult {
             ));
         }
     };
-    let mut password = None;
+    let mut login = None;
     let mut name = None;
     while let Some(option) = arguments.next() {
         if is_word(option, "AUTH") && arguments.len() >= 2 {
-            password = arguments.nth(1);
+            login = arguments.next().zip(arguments.next());
         } else if is_word(option, "SETNAME") && arguments.len() >= 1 {
             name = arguments.next();
         } else {
@@ -48,8 +48,8 @@ pub(crate) fn hello(context: &mut Context, call: Call) -> CommandResult {
             )));
         }
     }
-    if let Some(password) = password {
-        context.client.log_in(password, context.port)?;
+    if let Some((user, password)) = login {
+        context.client.log_in(Some(user), password, context.port)?;
     }
     context.client.check_token(context.port)?;
     if let Some(name) = name {
@@ -85,9 +85,8 @@ pub(crate) fn auth(context: &mut Context, call: Call) -> CommandResult {
     if count > 3 {
         return Err(SYNTAX);
     }
-    context
-        .client
-        .log_in(call.argument(count - 1), context.port)?;
+    let user = (count == 3).then(|| call.argument(1));
+    (context.client).log_in(user, call.argument(count - 1), context.port)?;
     context.out.ok();
     Ok(())
 }

@@ -1,17 +1,17 @@
 //! The context of a running command: the client, the reply buffer, and access to the store.
 
 use std::cell::Cell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::call::Call;
 use super::signature::Signature;
+use crate::budget::Reservation;
 use crate::core::id::Key;
 use crate::core::redis::confirmations::ShardMask;
 use crate::core::request::batch::BATCH_MAX;
 use crate::core::request::{ClientRefusal, ClientWrite, Expire, KeyOutcome};
 use crate::core::roles::KeyHome;
-use crate::core::sharding::placement::key_hash;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::PartEntry;
 use crate::core::wire::forward::{KvsOperation, KvsResponse};
@@ -28,6 +28,7 @@ use crate::redis::state::held::HeldReplies;
 use crate::redis::state::home_link::HomeLink;
 use crate::redis::state::listings::Listings;
 use crate::redis::state::pace::Pace;
+use crate::redis::state::read_keys::ReadKeys;
 use crate::redis::state::watches::Watches;
 use crate::service::{Caller, NodeSession, ServiceError, conversion};
 
@@ -45,8 +46,8 @@ pub(crate) struct KeyState {
 pub(crate) struct ScriptState {
     /// The latest keys that the script has found absent.
     absent: VecDeque<Key>,
-    /// The hashes of the keys whose values or scores the script has read.
-    read: BTreeSet<u64>,
+    /// The keys whose field values or scores the script has read.
+    pub(crate) read_values: ReadKeys,
     /// The sets whose members the script has just read, as by SMEMBERS; `None` while there are
     /// none.
     pub(crate) listings: Option<Box<Listings>>,
@@ -56,19 +57,6 @@ pub(crate) struct ScriptState {
 
 impl ScriptState {
     const ABSENT_MAX: usize = 64;
-    /// The most keys in `read`. A script that reaches this number is assumed to have read every
-    /// key.
-    const READ_MAX: usize = 10_000;
-
-    pub(crate) fn has_read(&self, key: &Key) -> bool {
-        self.read.len() == Self::READ_MAX || self.read.contains(&key_hash(key.as_bytes()))
-    }
-
-    pub(crate) fn add_read(&mut self, key: &Key) {
-        if self.read.len() < Self::READ_MAX {
-            self.read.insert(key_hash(key.as_bytes()));
-        }
-    }
 
     pub(crate) fn has_found_absent(&self, key: &Key) -> bool {
         self.absent.contains(key)
@@ -105,6 +93,8 @@ pub(crate) struct Context<'a> {
     /// The home (the executing node) that the running command's keys require: this site's home, the
     /// global home, or the home of the site to which the keys are assigned.
     pub(crate) key_home: KeyHome,
+    /// True if a pop has paid for the running transaction, which may then exceed the store's limits.
+    pub(crate) has_job_credit: bool,
 
     /// True if the running command's reads count as hits and misses.
     pub(crate) counts_lookups: bool,
@@ -114,6 +104,8 @@ pub(crate) struct Context<'a> {
     /// The sets whose members the client has just read, as by SMEMBERS; `None` while there are
     /// none.
     pub(crate) listings: Option<Box<Listings>>,
+    /// The keys whose contents the running transaction or script has read or watched.
+    pub(crate) read_keys: ReadKeys,
     /// The state of the running script; `None` outside a script.
     pub(crate) script: Option<ScriptState>,
     /// The connection's pub/sub subscriptions; `None` if it has none.
@@ -171,7 +163,7 @@ impl<'a> Context<'a> {
     pub(crate) fn has_other_sites(&self) -> CommandResult<bool> {
         let site = &self.port.site;
         let found = self.store.handle().topology().has_site_besides(site.name());
-        match (site.listed_sites, found) {
+        match (site.handle.view.get().homes.listed_sites, found) {
             (2.., _) => Ok(true),
             (1, found) => Ok(found.unwrap_or(false)),
             (0, found) => found.map_err(CommandError::UnknownSite),
@@ -225,9 +217,21 @@ impl<'a> Context<'a> {
     /// other node that has written them in that node's place must be reachable.
     pub(crate) fn has_all_writes_of(&self, keys: &[Key]) -> bool {
         let group = self.caller.group.as_ref();
-        let is_assigned = |key| matches!(self.port.roles.home_of([key]), KeyHome::Assigned(_));
+        let is_assigned =
+            |key| matches!(self.port.site.roles().home_of([key]), KeyHome::Assigned(_));
         group.is_some_and(|it| it.has_all_writes && it.span().is_some())
             && keys.iter().all(is_assigned)
+    }
+
+    /// True if another site may have written `key` without this node having received that.
+    pub(crate) fn may_lack_writes_of(&self, key: &Key) -> bool {
+        self.has_other_sites() != Ok(false) && !self.has_all_writes_of(std::slice::from_ref(key))
+    }
+
+    /// True if the running transaction or script has read `key`, so that removing or resetting it
+    /// must spare the writes of other sites.
+    pub(crate) fn collects(&self, key: &Key) -> bool {
+        self.read_keys.contains(key) && self.may_lack_writes_of(key)
     }
 
     /// Records that the running transaction or script has sent a reply or a message, so that it
@@ -235,6 +239,7 @@ impl<'a> Context<'a> {
     pub(crate) fn note_effect(&mut self) {
         if let Some(group) = &mut self.caller.group {
             group.has_sent = true;
+            self.caller.must_finish.set(true);
         }
     }
 
@@ -245,7 +250,7 @@ impl<'a> Context<'a> {
             self.pin_time().await?;
         }
         Ok(Call {
-            as_of: self.caller.as_of(),
+            as_of: self.caller.local_time(),
             ..call
         })
     }
@@ -262,7 +267,7 @@ impl<'a> Context<'a> {
     }
 
     /// Reads a key. A command that has already written must not return this function's
-    /// [`CommandError::NoRoom`], because the executor would retry the command and repeat the write.
+    /// [`CommandError::NoRoom`], because the command would be repeated, and so would the write.
     pub(crate) async fn read(&mut self, key: &Key) -> CommandResult<KeyState> {
         let operation = KvsOperation::Get { key: key.clone() };
         self.read_by(&operation).await
@@ -369,6 +374,13 @@ impl<'a> Context<'a> {
         self.out.pin(bytes)?;
         self.pace.spend(bytes).await;
         Ok(())
+    }
+
+    /// Returns an empty reservation for the memory in which the running command builds its result.
+    pub(crate) fn working_memory(&self) -> Reservation<'a> {
+        let mut reservation = self.port.bodies.reservation();
+        reservation.may_overdraw = self.has_had_effect() && self.out.has_overdraft();
+        reservation
     }
 
     /// Makes a write, and returns its response whatever the outcome is.

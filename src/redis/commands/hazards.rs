@@ -1,10 +1,9 @@
-//! Warns the operator of commands that remove data from a key to which another site still adds
+//! Warns the operator of an LTRIM that takes a batch from a list to which another site still adds
 //! (ADR 65).
 //!
-//! Two common patterns are safe on a single Redis server: collecting a key's counters by RENAME,
-//! and consuming a batch of a list by LRANGE and then LTRIM. If several sites write the key, both
-//! patterns race with the other sites' writes, and can lose some. Such an LTRIM gets here only in a
-//! transaction or script, because it is refused otherwise.
+//! Consuming a batch by LRANGE and then LTRIM is safe on a single Redis server. If several sites
+//! write the list, the LTRIM races with their writes, and can lose some. Such an LTRIM gets here
+//! only in a transaction or script, because it is refused otherwise.
 
 use super::context::Context;
 use crate::core::id::Key;
@@ -31,29 +30,26 @@ pub(super) async fn inspect_trim(context: &Context<'_>, key: &Key, bounds: [i64;
     // node.
     let is_delegated = context.home.is_some();
     if context.port.site.hazards.is_batch(key, count, len as u64) || is_delegated {
-        inspect(context, "LTRIM", key).await;
+        inspect(context, key).await;
     }
 }
 
-/// Warns if `command` is about to take away counts or elements that another site has written to
-/// `key`.
-pub(super) async fn inspect(context: &Context<'_>, command: &'static str, key: &Key) {
+/// Warns if another site has written elements of `key`.
+async fn inspect(context: &Context<'_>, key: &Key) {
     let site = &context.port.site;
     let node = context.store.handle();
     let topology = node.topology();
     let now_s = SystemClock.now_ms() / 1_000;
-    if site.roles.home_of([key]) != KeyHome::Site
+    if site.roles().home_of([key]) != KeyHome::Site
         || topology.sites.values().all(|it| it == site.name())
-        || site.hazards.has_warned_lately(command, now_s)
+        || site.hazards.has_warned_lately(now_s)
     {
         return;
     }
     let contributors = node.contributors(key.clone()).await;
     let mut sites = (contributors.iter()).filter_map(|it| topology.sites.get(&it.address()));
     if let Some(other) = sites.find(|it| *it != site.name()) {
-        log::warn!(
-            "{command} takes writes of site {other}, and may lose some; see `causet status`"
-        );
-        site.hazards.warn(command, key, now_s, node.metrics());
+        log::warn!("LTRIM takes writes of site {other}, and may lose some; see `causet status`");
+        site.hazards.warn(key, now_s, node.metrics());
     }
 }

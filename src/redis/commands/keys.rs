@@ -11,22 +11,35 @@ use super::call::Call;
 use super::context::{Context, WriteProgress, deletion};
 use super::ops::answers;
 use super::ops::queries::{KeyFact, Query, ReplyForm};
+use super::ops::removal::remove_seen;
 use crate::core::request::batch::BATCH_MAX;
-use crate::core::request::{ClientWrite, Edit, KeyQuery};
+use crate::core::request::{ClientWrite, KeyQuery};
 use crate::core::write::boxes::integer;
 use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
 use crate::redis::resp::request::is_word;
 
+/// DEL. Of a key that its client has just read, it removes only what this site has.
 pub(crate) async fn del(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let mut progress = WriteProgress::default();
     let is_complete = context.has_all_writes_of(call.keys);
-    if call.keys.len() == 1 {
-        let write = plain_if_complete(removal(call, 0), is_complete);
-        progress.record(context.try_write(write).await?.outcome);
+    let mut seen = BTreeSet::new();
+    let mut unread = Vec::new();
+    for (index, key) in call.keys.iter().enumerate() {
+        if call.keys.len() > 1 && !seen.insert(key) {
+            continue;
+        }
+        if call.listed.binary_search(&index).is_ok() || context.collects(key) {
+            let outcome = Box::pin(remove_seen(context, key, None)).await;
+            progress.record(outcome.map_err(|it| progress.explain(it))?);
+        } else {
+            unread.push(key);
+        }
+    }
+    let write = |key| plain_if_complete(deletion(key), is_complete);
+    if let ([_], [key]) = (call.keys, &unread[..]) {
+        progress.record(context.try_write(write(key)).await?.outcome);
     } else {
-        let mut seen = BTreeSet::new();
-        let distinct = (0..call.keys.len()).filter(|it| seen.insert(&call.keys[*it]));
-        let writes = distinct.map(|it| plain_if_complete(removal(call, it), is_complete));
+        let writes = unread.into_iter().map(write);
         context.write_all(writes, &mut progress).await?;
     }
     context.out.integer(progress.count);
@@ -40,16 +53,6 @@ pub(crate) async fn del(context: &mut Context<'_>, call: Call<'_>) -> CommandRes
 fn plain_if_complete(mut write: ClientWrite, is_complete: bool) -> ClientWrite {
     write.options.force &= !is_complete;
     write
-}
-
-/// Returns the write that deletes the key at `index` of a DEL. If the client has just read that
-/// key's members, the write removes only the known members.
-pub(super) fn removal(call: Call, index: usize) -> ClientWrite {
-    let key = &call.keys[index];
-    match call.listed.binary_search(&index) {
-        Ok(_) => ClientWrite::edit(key.clone(), Edit::Empty),
-        Err(_) => deletion(key),
-    }
 }
 
 pub(crate) async fn exists(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {

@@ -94,7 +94,7 @@ pub(crate) async fn push(
         // In an evictable key, each write after the first requires that the key exists. If the key
         // is evicted in between, the remaining writes thus do not create a partial list.
         let must_exist =
-            must_exist || piece.start > 0 && context.port.roles.is_evictable(call.key());
+            must_exist || piece.start > 0 && context.port.evictable.contains(call.key());
         let push = Push {
             end,
             values: values[piece].to_vec(),

@@ -88,6 +88,11 @@ pub(crate) async fn subscribe(
         context.pace.spend(name.len()).await;
         check_length(name)?;
         check_grant(&context.client, topic, name)?;
+        if names_keyspace_events(name) {
+            return Err(CommandError::unsupported(
+                "there are no keyspace notifications; poll, or watch the keys over HTTP",
+            ));
+        }
     }
     let channels = channels_of(context);
     let subscriber = context
@@ -120,6 +125,24 @@ pub(crate) fn unsubscribe(context: &mut Context, call: Call, topic: Topic) -> Co
         .subscriber
         .take_if(|it| it.count() == 0 && !it.mailbox.is_closed());
     Ok(())
+}
+
+/// True for a channel or a pattern of `__keyspace@…` or `__keyevent@…`.
+fn names_keyspace_events(name: &[u8]) -> bool {
+    const STARTS: [&str; 11] = [
+        "__keyspace",
+        "__keyevent",
+        "__key*",
+        "__key?",
+        "__key[",
+        "__*__:",
+        "__*@",
+        "*__keyspace",
+        "*__keyevent",
+        "*keyspace",
+        "*keyevent",
+    ];
+    STARTS.iter().any(|it| name.starts_with(it.as_bytes()))
 }
 
 fn channels_of<'a>(context: &Context<'a>) -> &'a Channels {

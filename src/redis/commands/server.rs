@@ -23,7 +23,7 @@ pub(crate) const REDIS_VERSION: &str = "7.0.0";
 pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {
     let times = &context.port.times;
     let clock_us = SystemClock::now_us();
-    let now_us = match context.script.as_mut().zip(context.caller.as_of()) {
+    let now_us = match context.script.as_mut().zip(context.caller.local_time()) {
         // A script sees one fixed time from start to end. TIME returns the millisecond of that
         // time, because the TTLs that the script sets count from it.
         Some((script, pinned)) => *script
@@ -39,7 +39,7 @@ pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {
 /// Returns the `maxmemory-policy` that describes how keys of the selected database are evicted.
 pub(crate) fn eviction_policy(context: &Context) -> &'static str {
     let database = context.client.database.prefix(b"");
-    if context.port.roles.evictable.overlaps(&database) {
+    if context.port.evictable.overlaps(&database) {
         "allkeys-lru"
     } else {
         "noeviction"

@@ -2,7 +2,7 @@
 //! store or to other nodes.
 
 use super::call::Call;
-use super::keys;
+use super::context::deletion;
 use super::keys::expiry;
 use super::ops::edits::EditCommand;
 use super::ops::lifetime::TimeUnit;
@@ -41,7 +41,7 @@ impl SingleWrite {
             Self::Set => set::to_write(call, None, limit).await,
             Self::SetFor(unit) => set::to_write(call, Some(unit), limit).await,
             Self::Expire(unit) => expiry::to_write(call, unit),
-            Self::Delete => Some(keys::removal(call, 0)),
+            Self::Delete => Some(deletion(call.key())),
             Self::Edit(command) => command.to_write(call, limit),
         }
     }

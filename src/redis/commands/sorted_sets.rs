@@ -181,7 +181,7 @@ pub(crate) async fn remove_range(
 pub(crate) async fn store_range(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let answer = answers::one(context, &call.keys[1], range(call, None, false)?.request).await?;
     answers::check_type(answer.as_ref(), SortedSet)?;
-    let room = context.port.bodies.reservation();
+    let room = context.working_memory();
     let mut members = Vec::new();
     for part in answer.iter().flat_map(Answer::parts).flatten() {
         reserve_member(&room, ARGUMENT_WEIGHT + part.label.len())?;

@@ -44,7 +44,7 @@ pub(crate) enum Control {
 
 /// A set of properties that only some commands have.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Flags(u32);
+pub(crate) struct Flags(u64);
 
 impl Flags {
     /// The command's read counts as a hit or a miss, although the command also writes.
@@ -124,6 +124,10 @@ impl Flags {
     pub(crate) const POPS_MEMBERS: Self = Self(1 << 29);
     /// The command trims a list by positions, which another site's pushes can shift.
     pub(crate) const TRIMS: Self = Self(1 << 30);
+    /// The reply shows at most whether the key exists, and its type, size or deadline.
+    pub(crate) const OUTLINES: Self = Self(1 << 31);
+    /// The command uses all keys of a database, so no other command may run beside it.
+    pub(crate) const ALL_KEYS: Self = Self(1 << 32);
 
     pub(crate) fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0
@@ -270,6 +274,13 @@ impl CommandSpec {
         forms
             .filter(|(_, phrases)| phrases.iter().any(|it| request.continues_with(it)))
             .fold(self.flags, |all, (flags, _)| all.union(*flags))
+    }
+
+    /// True if the port serves some subcommands of this command, but not that of `request`.
+    pub(crate) fn lacks_subcommand(&self, request: &Request) -> bool {
+        request.count() > 1
+            && self.served_subcommands().next().is_some()
+            && !self.flags_in(request).has(Flags::SERVED)
     }
 
     /// Iterates over the served subcommands. Yields nothing for a command that is served or refused

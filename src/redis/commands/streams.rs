@@ -230,7 +230,7 @@ pub(crate) async fn xadd(context: &mut Context<'_>, call: Call<'_>) -> CommandRe
     }
     let now_ms = context
         .caller
-        .as_of()
+        .local_time()
         .map_or_else(|| SystemClock.now_ms(), Timestamp::ms);
     let id = wanted.after(greatest.unwrap_or_default(), now_ms)?;
     context.out.bulk(id.to_string())?;

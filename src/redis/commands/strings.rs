@@ -7,6 +7,7 @@ use super::context::{Context, deletion};
 use super::increments;
 use super::ops::answers;
 use super::ops::lifetime::{Lifetime, TimeOption};
+use super::ops::removal::remove_seen;
 use super::ops::string_edit::{self, StringEdit};
 use crate::core::request::{ClientWrite, KeyOutcome, RedisType};
 use crate::core::write::patch::Patch;
@@ -110,15 +111,19 @@ pub(crate) async fn getex(context: &mut Context<'_>, call: Call<'_>) -> CommandR
     Ok(())
 }
 
-/// GETDEL. It deletes only the value that it returns. A value that is still being replicated to
-/// this node stays for a later GETDEL.
+/// GETDEL. It deletes only the value that it returns. Increments that are still being replicated to
+/// this node stay for a later GETDEL.
 pub(crate) async fn getdel(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
     context.reply_with(state.value.as_ref()).await?;
     if state.value.is_some() {
-        let mut write = deletion(call.key());
-        write.if_unchanged = Some(state.token);
-        context.write(write).await?;
+        if context.may_lack_writes_of(call.key()) {
+            Box::pin(remove_seen(context, call.key(), Some(state.token))).await?;
+        } else {
+            let mut write = deletion(call.key());
+            write.if_unchanged = Some(state.token);
+            context.write(write).await?;
+        }
     }
     Ok(())
 }

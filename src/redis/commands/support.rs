@@ -25,15 +25,14 @@ impl CommandSupport {
         let request = Request::of(name.split(' ').map(Vec::from).collect());
         let spec = table::find(request.argument(0)).spec;
         let flags = spec.flags_in(&request);
-        let lacks_subcommand = request.count() > 1
-            && spec.served_subcommands().next().is_some()
-            && !flags.has(Flags::SERVED);
+        let lacks_subcommand = spec.lacks_subcommand(&request);
         let refusal = spec
             .refusal()
             .or(lacks_subcommand.then_some(reasons::NOT_SERVED));
         match (refusal, spec.signature.usage) {
             (None, usage) if usage.needs_script_grant() => Self::Script,
             _ if flags.has(Flags::HANDS_OUT) || spec.blocking.is_some() => Self::Queue,
+            _ if flags.has(Flags::POPS_MEMBERS) => Self::Queue,
             (None, _) => Self::Served,
             _ if flags.has(Flags::OPERATIONAL) && !flags.has(Flags::ESSENTIAL) => Self::Operational,
             (Some(reason), _) => Self::Refused(reason),
@@ -60,7 +59,7 @@ mod tests {
             ("LPUSH", Served),
             ("BRPOP", Queue),
             ("XADD", Queue),
-            ("JSON.SET", Refused(reasons::NOT_SERVED)),
+            ("JSON.SET", Refused(reasons::UNKNOWN)),
         ] {
             assert_eq!(CommandSupport::of(name), expected, "{name}");
         }

@@ -73,9 +73,9 @@ static GROUPS: &[(&str, &[CommandSpec])] = &[
     ("Server", SERVER),
 ];
 
-/// The table's entry for all unknown commands. Metrics and the log show this entry's name instead
-/// of the client's text, which could be anything, even an access token.
-static UNKNOWN: CommandSpec = refused("unknown", reasons::NOT_SERVED).with(Flags::UNKNOWN);
+/// The table's entry for all unknown commands. The statistics show this entry's name instead of the
+/// client's text, which could be anything, even an access token.
+static UNKNOWN: CommandSpec = refused("unknown", reasons::UNKNOWN).with(Flags::UNKNOWN);
 
 #[rustfmt::skip]
 const STRINGS: &[CommandSpec] = &[
@@ -83,7 +83,7 @@ const STRINGS: &[CommandSpec] = &[
         .sharing(Sharing::Value)
         .with_forms(&[(Flags::PROBE, &["__Booksleeve_TieBreak"])]),
     command("SET", -3, First, Write, awaited!(set::set)).with(Flags::ADDS)
-        .with_options(set::usage)
+        .with_options(set::usage).grouped_if(set::exchanges_integer)
         .sharing(Sharing::Write(SingleWrite::Set)),
     command("SETEX", 4, First, Replace, awaited!(set::setex, Seconds)).with(Flags::ADDS)
         .sharing(Sharing::Write(SingleWrite::SetFor(Seconds))),
@@ -105,7 +105,8 @@ const STRINGS: &[CommandSpec] = &[
     command("DECRBY", 3, First, Count, awaited!(strings::incrby, -1))
         .with(Flags::CARRIES_EXPIRY),
     command("SETNX", 3, First, LocalReplace, awaited!(set::setnx)),
-    command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)).with(Flags::LOOKUP),
+    command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)).with(Flags::LOOKUP)
+        .grouped_if(set::exchanges_integer),
     command("GETDEL", 2, First, LocalUpdate, awaited!(strings::getdel))
         .with(Flags::REMOVES).with(Flags::LOOKUP),
     command("INCRBYFLOAT", 3, First, Add, awaited!(increments::incrbyfloat)),
@@ -123,11 +124,11 @@ const KEYS: &[CommandSpec] = &[
         .sharing(Sharing::Write(SingleWrite::Delete)).with(Flags::DELETES),
     command("UNLINK", -2, Each, Write, awaited!(keys::del)).with(Flags::REMOVES)
         .sharing(Sharing::Write(SingleWrite::Delete)).with(Flags::DELETES),
-    command("EXISTS", -2, Each, Read, awaited!(keys::exists))
+    command("EXISTS", -2, Each, Read, awaited!(keys::exists)).with(Flags::OUTLINES)
         .sharing(Sharing::Query(|_| Ok(Query::about(KeyFact::Exists)))),
-    command("TOUCH", -2, Each, Read, awaited!(keys::exists)),
-    command("TYPE", 2, First, Read, fact!(KeyFact::Type)),
-    command("MEMORY", -2, AfterUsage, Read, Ask(keys::memory))
+    command("TOUCH", -2, Each, Read, awaited!(keys::exists)).with(Flags::OUTLINES),
+    command("TYPE", 2, First, Read, fact!(KeyFact::Type)).with(Flags::OUTLINES),
+    command("MEMORY", -2, AfterUsage, Read, Ask(keys::memory)).with(Flags::OUTLINES)
         .with(Flags::PROBE)
         .with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::SERVED, &["USAGE"])]),
@@ -143,16 +144,17 @@ const KEYS: &[CommandSpec] = &[
     command("PEXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixMillis))
         .with_options(expiry::usage).with(Flags::TOUCHES),
     command("PERSIST", 2, First, Update, awaited!(expiry::persist)).with(Flags::TOUCHES),
-    command("TTL", 2, First, Read, fact!(KeyFact::TimeLeft(1_000))),
-    command("PTTL", 2, First, Read, fact!(KeyFact::TimeLeft(1))),
-    command("EXPIRETIME", 2, First, Read, fact!(KeyFact::Deadline(1_000))),
-    command("PEXPIRETIME", 2, First, Read, fact!(KeyFact::Deadline(1))),
+    command("TTL", 2, First, Read, fact!(KeyFact::TimeLeft(1_000))).with(Flags::OUTLINES),
+    command("PTTL", 2, First, Read, fact!(KeyFact::TimeLeft(1))).with(Flags::OUTLINES),
+    command("EXPIRETIME", 2, First, Read, fact!(KeyFact::Deadline(1_000))).with(Flags::OUTLINES),
+    command("PEXPIRETIME", 2, First, Read, fact!(KeyFact::Deadline(1))).with(Flags::OUTLINES),
     command("SCAN", -2, Keyless, Read, awaited!(scans::scan)).with(Flags::SCAN),
-    command("KEYS", 2, Keyless, Read, awaited!(scans::keys)),
-    command("DBSIZE", 1, Keyless, Read, awaited!(scans::dbsize)),
+    command("KEYS", 2, Keyless, Read, awaited!(scans::keys)).with(Flags::ALL_KEYS),
+    command("DBSIZE", 1, Keyless, Read, awaited!(scans::dbsize)).with(Flags::ALL_KEYS),
     command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb))
-        .with(Flags::FLUSHES).with(Flags::SWEEPS),
-    command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall)).with(Flags::SWEEPS),
+        .with(Flags::FLUSHES).with(Flags::SWEEPS).with(Flags::ALL_KEYS),
+    command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall))
+        .with(Flags::SWEEPS).with(Flags::ALL_KEYS),
     command("RANDOMKEY", 1, Keyless, Read, awaited!(scans::randomkey)),
     command("RENAMENX", 3, Each, LocalUpdate, awaited!(rename::renamenx))
         .with(Flags::COPIES),
@@ -162,7 +164,7 @@ const KEYS: &[CommandSpec] = &[
         .with(Flags::COPIES),
     refused("DUMP", reasons::ENCODINGS),
     refused("MIGRATE", reasons::ENCODINGS),
-    refused("OBJECT", reasons::ENCODINGS).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("OBJECT", reasons::INTERNALS).with(Flags::PROBE).with(Flags::OPERATIONAL),
     refused("RESTORE", reasons::ENCODINGS),
     refused("SORT", reasons::COMPUTATIONS),
     refused("SORT_RO", reasons::COMPUTATIONS),
@@ -508,29 +510,29 @@ const SERVER: &[CommandSpec] = &[
     command("ROLE", 1, Keyless, Nothing, Immediate(sentinel::role))
         .with(Flags::AT_SENTINEL)
         .with(Flags::PROBE),
-    refused("ACL", reasons::ADMINISTRATION)
+    refused("ACL", reasons::ACCESS)
         .with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::PROBE, &["WHOAMI"])]),
-    refused("BGREWRITEAOF", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
-    refused("BGSAVE", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
-    refused("COMMANDLOG", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
-    refused("DEBUG", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
+    refused("BGREWRITEAOF", reasons::SNAPSHOTS).with(Flags::OPERATIONAL),
+    refused("BGSAVE", reasons::SNAPSHOTS).with(Flags::OPERATIONAL),
+    refused("COMMANDLOG", reasons::LATENCY).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("DEBUG", reasons::NOT_SERVED).with(Flags::OPERATIONAL),
     refused("FAILOVER", reasons::REPLICATION).with(Flags::OPERATIONAL),
-    refused("LASTSAVE", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("LASTSAVE", reasons::SNAPSHOTS).with(Flags::PROBE).with(Flags::OPERATIONAL),
     refused("LATENCY", reasons::LATENCY).with(Flags::PROBE).with(Flags::OPERATIONAL),
     refused("LOLWUT", reasons::NOT_SERVED).with(Flags::OPERATIONAL),
-    refused("MODULE", reasons::ADMINISTRATION)
+    refused("MODULE", reasons::MODULES)
         .with(Flags::OPERATIONAL)
         .with_forms(&[(Flags::PROBE, &["LIST"])]),
-    refused("MONITOR", reasons::OTHER_CHANNELS).with(Flags::OPERATIONAL),
+    refused("MONITOR", reasons::MONITORING).with(Flags::OPERATIONAL),
     refused("PSYNC", reasons::REPLICATION).with(Flags::OPERATIONAL),
     refused("REPLCONF", reasons::REPLICATION).with(Flags::OPERATIONAL),
     refused("REPLICAOF", reasons::REPLICATION).with(Flags::OPERATIONAL),
     refused("RESTORE-ASKING", reasons::ENCODINGS),
-    refused("SAVE", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
-    refused("SHUTDOWN", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
+    refused("SAVE", reasons::SNAPSHOTS).with(Flags::OPERATIONAL),
+    refused("SHUTDOWN", reasons::STOPPING).with(Flags::OPERATIONAL),
     refused("SLAVEOF", reasons::REPLICATION).with(Flags::OPERATIONAL),
-    refused("SWAPDB", reasons::ADMINISTRATION),
+    refused("SWAPDB", reasons::NOT_SERVED),
     refused("SYNC", reasons::REPLICATION).with(Flags::OPERATIONAL),
 ];
 

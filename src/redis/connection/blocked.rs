@@ -92,7 +92,7 @@ impl BlockingCommand {
 
     /// True for a pop that takes jobs from keys without a role.
     pub(super) fn pops_ordinary_keys(&self, site: &SiteState) -> bool {
-        self.is_pop() && self.home == KeyHome::Site && !site.roles.is_evictable(&self.keys[0])
+        self.is_pop() && self.home == KeyHome::Site && !site.roles().is_evictable(&self.keys[0])
     }
 
     /// True if the request alone tells what the command waits for. False for XREAD with the ID `$`,

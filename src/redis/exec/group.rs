@@ -4,15 +4,17 @@
 //! A group acquires its resources in this order:
 //!
 //! 1. The locks on its keys.
-//! 2. If its scripts need them, the right to lock keys outside `KEYS`, and a seat (a permit to use
-//!    a Lua state).
+//! 2. If it needs them, the right to lock further keys, and a seat (a permit to use a Lua state).
+//!    A group with a command such as KEYS then locks all keys.
 //! 3. A place in a span. This comes last because an open span holds back the node's other work, and
 //!    must not do so while the group waits for another command.
 
 use std::cell::Cell;
 
+use tokio::time::timeout;
+
 use super::command::Command;
-use super::key_locks::KeyLockGuard;
+use super::key_locks::{EVERY_KEY, KeyLockGuard};
 use super::origin::Origin;
 use super::seating::GroupScripts;
 use super::{Answered, Diversion, DiversionCause, Execution, Executor, Unit, Within, room};
@@ -27,12 +29,11 @@ use crate::redis::lua::Seat;
 use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 use crate::redis::resp::output::Mark;
 use crate::redis::scripts::habits::Habit;
+use crate::redis::state::read_keys::ReadKeys;
 use crate::service::{Group, GroupPlan, ServiceError, StepCause};
 
-/// The most attempts to run a transaction or a script. The transaction or script may have to
-/// restart once to get the right to lock undeclared keys, and once to join the queue of slow
-/// scripts.
-const STARTS_MAX: usize = 3;
+const LISTING_TOO_LONG: &str =
+    "the keys could not be listed within the 2 s that other commands wait for that; use SCAN";
 
 /// Where the keys of a transaction, script or multi-key write are stored, as seen from this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,43 +108,73 @@ pub(super) async fn execute(
     }
     let _running = context.port.shutdown.count_group().ok_or(LONG_SPAN)?;
     let database = context.client.database;
-    for _ in 0..STARTS_MAX {
-        let run = GroupRun {
-            seat: scripts.take_seat(context, &key_lock).await?,
-            key_lock: &key_lock,
-            habit: scripts.habit(context),
-            diversion: Cell::new(unit.keys(context).next().is_none().then_some(diversion)),
-            diverted: Cell::new(None),
-        };
-        let plan = GroupPlan {
-            was_long: was_long || run.habit.was_long,
-            ..plan(unit.commands(), spread, &run, context)
-        };
-        context.caller.group = Some(Box::new(Group::new(plan)));
-        let result = perform(executor, context, unit, origin, &run).await;
-        drop(run.seat);
-        finish(context, result.is_ok()).await;
-        match (result, run.diverted.take()) {
-            (Err(CommandError::Restart), diverted) => {
-                context.client.database = database;
-                if let Some(elsewhere) = diverted {
-                    return Ok(elsewhere);
+    let uses_all_keys = (unit.commands().iter()).any(|it| it.spec().has(Flags::ALL_KEYS));
+    let seat = if uses_all_keys && context.home.is_none() {
+        Box::pin(claim_every_key(context, &key_lock, &scripts)).await?
+    } else {
+        scripts.take_seat(context, &key_lock).await?
+    };
+    let run = GroupRun {
+        seat,
+        key_lock: &key_lock,
+        habit: scripts.habit(context),
+        diversion: Cell::new(unit.keys(context).next().is_none().then_some(diversion)),
+        diverted: Cell::new(None),
+    };
+    let plan = GroupPlan {
+        was_long: was_long || run.habit.was_long,
+        ..plan(unit.commands(), spread, &run, context)
+    };
+    context.caller.group = Some(Box::new(Group::new(plan)));
+    let start = context.out.mark();
+    let mut result = perform(executor, context, unit, origin, &run).await;
+    drop(run.seat);
+    let has_had_effect = context.has_had_effect();
+    if uses_all_keys
+        && key_lock.has_lost_claims()
+        && result.is_ok()
+        && !plan.may_write
+        && !has_had_effect
+    {
+        context.out.rewind(start);
+        result = Err(CommandError::unsupported(LISTING_TOO_LONG));
+    }
+    finish(context, result.is_ok()).await;
+    match result {
+        Ok(outcome) => Ok(Execution::Done(Answered { count: 1, outcome })),
+        Err(error) if !error.is_restart() => Err(error),
+        Err(error) if has_had_effect => Err(error.after_some_writes()),
+        Err(error) => {
+            context.client.database = database;
+            match run.diverted.take() {
+                Some(elsewhere) => Ok(elsewhere),
+                None if error == LONG_SPAN && plan.was_long && is_cooling(context) => {
+                    Err(CommandError::Cooldown)
                 }
-            }
-            (Err(error), _) if error == LONG_SPAN => {
-                context.client.database = database;
-                return Err(if plan.was_long && is_cooling(context) {
-                    CommandError::Cooldown
-                } else {
-                    error
-                });
-            }
-            (result, _) => {
-                return result.map(|outcome| Execution::Done(Answered { count: 1, outcome }));
+                None => Err(error),
             }
         }
     }
-    Err(CommandError::Restart)
+}
+
+/// Waits until no other command is running, and keeps later ones waiting. Returns the seat for the
+/// group's scripts.
+async fn claim_every_key(
+    context: &Context<'_>,
+    key_lock: &KeyLockGuard<'_>,
+    scripts: &GroupScripts,
+) -> CommandResult<Option<Seat>> {
+    let claim = async {
+        key_lock.take_right().await;
+        let seat = scripts.take_seat(context, key_lock).await?;
+        key_lock.claim(&[EVERY_KEY]).await;
+        if key_lock.has_lost_claims() {
+            return Err(CommandError::NoKeyLock);
+        }
+        Ok(seat)
+    };
+    let result = timeout(context.port.client_timeout(), claim).await;
+    result.unwrap_or(Err(CommandError::NoKeyLock))
 }
 
 fn is_cooling(context: &Context) -> bool {
@@ -190,7 +221,7 @@ fn plan(commands: &[Command], spread: Spread, run: &GroupRun, context: &Context)
         size,
         writes_cache: writers()
             .flat_map(|it| &it.keys)
-            .any(|it| context.port.roles.is_evictable(it)),
+            .any(|it| context.port.evictable.contains(it)),
         followers: run.key_lock.followers(),
         may_write: commands.iter().any(|it| it.usage.writes()),
         steps: match spread {
@@ -261,6 +292,7 @@ async fn finish(context: &mut Context<'_>, has_replied: bool) {
             .inc();
     }
     context.caller.pin = None;
+    context.read_keys = ReadKeys::default();
     if let Some(span) = span {
         span.ended().await;
     }

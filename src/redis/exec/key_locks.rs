@@ -33,6 +33,9 @@ const KEPT_PLACES: usize = 4_096;
 /// The hash by which a key is locked. Two keys with the same hash merely share one lock.
 pub(crate) type KeyHash = u64;
 
+/// The hash by which a command such as KEYS claims all keys at once.
+pub(crate) const EVERY_KEY: KeyHash = 0;
+
 type Queues = HashMap<KeyHash, KeyQueue, BuildHasherDefault<Prehashed>>;
 
 /// The table of key locks that all threads of the Redis port share.
@@ -50,6 +53,8 @@ pub(crate) struct KeyLocks {
 struct Table {
     /// The lock of each key that a command holds. Other keys have no entry.
     queues: Queues,
+    /// The number of commands that hold the lock of any key, and are not [idle](Activity::Idle).
+    active: usize,
     /// The undeclared keys that a script has claimed (locked); `None` while no script has the right
     /// to claim.
     claims: Option<Claims>,

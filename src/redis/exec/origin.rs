@@ -35,6 +35,11 @@ pub(crate) enum Origin<'a> {
 }
 
 impl Origin<'_> {
+    /// True if a peer has sent the command to this node as its home.
+    pub(crate) fn is_relayed(self) -> bool {
+        matches!(self, Self::Peer | Self::OtherSite)
+    }
+
     /// True if a command that has failed with `error` is returned unanswered to the node that sent
     /// it, which then tries again.
     pub(crate) fn takes_back(self, error: &CommandError) -> bool {

@@ -55,6 +55,12 @@ pub(crate) fn record(context: &Context, command: Option<&Command>, error: &Comma
     let is_probe = command.is_some_and(|it| it.has(Flags::PROBE));
     let is_news = !is_probe && show_in_status(context, command, error);
     let sender = context.client.address.ip();
+    if is_probe && error.needs_attention() {
+        let label = label_of(context, command);
+        if context.port.refused_names.is_first_probe(&label) {
+            log::info!("refused {label} from {sender}, which libraries usually do without");
+        }
+    }
     if is_denial(error) && context.port.denial_log.allows(Some(sender)) || is_news {
         log(context, command, error);
     }
@@ -80,7 +86,7 @@ fn show_in_status(context: &Context, command: Option<&Command>, error: &CommandE
     let metrics = context.store.handle().metrics();
     let latest = metrics
         .redis_refused
-        .with_label_values(&[label_of(command)]);
+        .with_label_values(&[label_of(context, command)]);
     let now_s = as_gauge(SystemClock.now_ms() / 1_000);
     let is_news = now_s / 60 != latest.get() / 60;
     latest.set(now_s);
@@ -88,7 +94,11 @@ fn show_in_status(context: &Context, command: Option<&Command>, error: &CommandE
 }
 
 fn log(context: &Context, command: Option<&Command>, error: &CommandError) {
-    let label = label_of(command);
+    // A client without a token must not be able to use up the names.
+    let label = match (error, command) {
+        (CommandError::NoAuth, Some(command)) => command.spec().signature.name.to_owned(),
+        _ => label_of(context, command),
+    };
     let sender = context.client.address.ip();
     // A denied access is logged only by its code. The error's text contains a key name, which may
     // be a secret session ID.
@@ -107,6 +117,19 @@ fn is_denial(error: &CommandError) -> bool {
     )
 }
 
-fn label_of(command: Option<&Command>) -> &'static str {
-    command.map_or("oversized", |it| it.spec().signature.name)
+/// Returns the command's name, with a subcommand if the port lacks that.
+fn label_of(context: &Context, command: Option<&Command>) -> String {
+    let Some(command) = command else {
+        return "oversized".to_owned();
+    };
+    let (spec, request) = (command.spec(), &command.request);
+    let names = &context.port.refused_names;
+    let sent = if spec.has(Flags::UNKNOWN) {
+        names.admit(&[request.argument(0)])
+    } else if spec.lacks_subcommand(request) {
+        names.admit(&[request.argument(0), request.argument(1)])
+    } else {
+        None
+    };
+    sent.unwrap_or_else(|| spec.signature.name.to_owned())
 }

@@ -67,14 +67,28 @@ pub(super) async fn judge(
     group.is_admitted = bytes > 0;
     let fits = (bytes as u64) < group.room.free && !doubts_others;
     let fits_in_reserve = (bytes as u64) < group.room.with_reserve;
-    if bytes == 0
-        || fits
-        || fits_in_reserve && writers().all(|it| is_job_record(site, database, it))
+    if bytes == 0 || fits {
+        return Ok(());
+    }
+    group.is_prepaid = context.has_job_credit;
+    if group.is_prepaid || fits_in_reserve && writers().all(|it| is_job_record(site, database, it))
     {
         return Ok(());
     }
-    group.trial = Some(Trial::new(context.port.roles.evictable.clone()));
+    group.trial = Some(Trial::new(context.port.evictable.clone()));
     Box::pin(try_all(executor, context, writers())).await
+}
+
+/// Spends the credit of recent pops on a transaction that may be a worker's record of its job.
+/// Returns false if it is no such record, or if the credit does not cover it.
+pub(crate) fn pay_for_record(context: &Context, commands: &[Command]) -> bool {
+    let site = &context.port.site;
+    let mut writers = commands.iter().filter(|it| it.writes_keys());
+    let additions = writers.clone().filter(|it| it.spec().may_add());
+    let bytes = additions.map(|it| it.request.size()).sum();
+    bytes > 0
+        && writers.all(|it| is_job_record(site, context.client.database, it))
+        && site.job_credit.spend(bytes)
 }
 
 /// True if a write may belong to a worker's record of the job that it has just popped. Such a
@@ -82,7 +96,7 @@ pub(super) async fn judge(
 /// is no such write, and neither is a change of a TTL in a database that may also hold sessions.
 fn is_job_record(site: &SiteState, database: Database, write: &Command) -> bool {
     let spec = write.spec();
-    let is_in_queue = site.roles.home_of(&write.keys) != KeyHome::Site;
+    let is_in_queue = site.roles().home_of(&write.keys) != KeyHome::Site;
     let is_edit = matches!(spec.handler, Handler::Edit(_)) || spec.has(Flags::REMOVES);
     is_in_queue && (is_edit || spec.has(Flags::TOUCHES))
         || site.job_databases.contains(database) && is_edit

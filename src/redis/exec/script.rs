@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::command::{Command, Enclosure};
 use super::group::{self, GroupRun, Spread};
-use super::key_locks::{KeyHash, KeyLockGuard};
+use super::key_locks::{EVERY_KEY, KeyHash, KeyLockGuard};
 use super::{Executor, Within, report, room};
 use crate::core::metadata::Metadata;
 use crate::core::redis::span::LONG_SPAN_US;
@@ -30,7 +30,7 @@ use crate::redis::scripts::kills::RunningScript;
 use crate::redis::state::home_link::HomeLink;
 
 /// The overall time limit of a script that keeps calling commands.
-const RUN_TIME_MAX: Duration = Duration::from_secs(600);
+pub(super) const RUN_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// A script that another node has delegated here asks that node at this interval whether a SCRIPT
 /// KILL has arrived. The asking starts once the script has run long enough to be killed.
@@ -103,9 +103,6 @@ pub(super) async fn evaluate(
     });
     replied.map_err(|error| match error {
         _ if context.has_had_effect() && error.is_refusal() => error.after_some_writes(),
-        // The whole transaction or script restarts, which discards the messages that it has queued
-        // for publication. A plain retry would keep those messages, and so publish them twice.
-        CommandError::NoRoom if context.messages.is_some() => CommandError::Restart,
         error => error,
     })
 }
@@ -246,7 +243,10 @@ impl Evaluation<'_> {
     async fn call(&mut self, context: &mut Context<'_>, command: &Command) -> CommandResult {
         self.check_allowed(command)?;
         command.check_within(Enclosure::Script, context).await?;
-        let undeclared = self.group.key_lock.undeclared(&command.keys);
+        let mut undeclared = self.group.key_lock.undeclared(&command.keys);
+        if command.has(Flags::ALL_KEYS) && !command.usage.writes() && context.home.is_none() {
+            undeclared.push(EVERY_KEY);
+        }
         if !undeclared.is_empty() {
             let written = Box::pin(self.claim_keys(context, command, undeclared)).await?;
             if let Some(group) = &mut context.caller.group {
@@ -261,7 +261,7 @@ impl Evaluation<'_> {
         context.pin_time().await?;
         self.opened_at.get_or_insert_with(Instant::now);
         if let Some(script) = context.script.as_mut().filter(|_| shows_values(command)) {
-            command.keys.iter().for_each(|it| script.add_read(it));
+            script.read_values.add(&command.keys);
         }
         if let Some(group) = &mut context.caller.group {
             group.follow_keys(&command.keys);

@@ -3,7 +3,9 @@
 //! The commands run in order, under locks on all their keys, and all see the same time. A check
 //! beforehand ensures that their writes fit into the store. A command can still fail for a reason
 //! that Redis would not have had, such as an unreachable node. The earlier commands then stay
-//! applied, and the later ones are skipped.
+//! applied, and the later ones are skipped, unless only a read has been refused.
+
+use std::collections::HashSet;
 
 use futures::future::lazy;
 
@@ -14,6 +16,7 @@ use super::queue::CommandQueue;
 use super::route::Route;
 use super::{Executor, Within, carried_expiry, report, room};
 use crate::budget::Reservation;
+use crate::core::id::Key;
 use crate::core::roles::KeyHome;
 use crate::core::write::boxes::integer;
 use crate::redis::commands::call::Outcome;
@@ -169,7 +172,7 @@ impl Transaction<'_> {
     fn route_with_watches(&self, context: &Context) -> Route {
         let watches = &context.watches;
         self.route.join(Route {
-            home: context.port.roles.home_of(watches.keys()),
+            home: context.port.site.roles().home_of(watches.keys()),
             is_decision: !watches.is_empty(),
             writes: false,
         })
@@ -222,10 +225,13 @@ impl Transaction<'_> {
             context.out.null_array();
             return Ok(Outcome::Replied);
         }
+        context.read_keys.add(watched.iter().map(|it| &it.key));
         let start = context.out.mark();
+        let database = context.client.database;
         context.out.begin(Aggregate::Array, self.commands.len());
         let mut outcome = Outcome::Replied;
         let mut timer = SendTimer::default();
+        let mut later_writes = None;
         let mut commands = self.commands.iter();
         while let Some(command) = commands.next() {
             let has_stopped = outcome == Outcome::Stopped;
@@ -236,13 +242,20 @@ impl Transaction<'_> {
             }
             if let Err(error) = result {
                 let is_repeatable = outcome == Outcome::Replied && !context.has_had_effect();
-                if is_repeatable && (error.is_restart() || origin.takes_back(&error)) {
+                if is_repeatable && (error.is_restart() || error.is_transient()) {
                     context.out.rewind(start);
+                    context.client.database = database;
                     return Err(error);
                 }
-                // The writes go on without the result of a read that has found no room.
-                let is_only_reply = !command.usage.writes() && context.has_had_effect();
-                if !(error.is_ordinary() || is_only_reply && error.lacks_room()) {
+                // A transaction that has begun to write is not cut in half by a reply that is too
+                // large. A later write of the same key could destroy the unread data, though.
+                let goes_on = matches!(error, CommandError::Unsupported(_))
+                    && context.has_had_effect()
+                    && !command.usage.writes()
+                    && (later_writes.get_or_insert_with(|| written_keys(commands.as_slice())))
+                        .as_ref()
+                        .is_some_and(|it| is_spared(command, it));
+                if !error.is_ordinary() && !goes_on {
                     outcome = Outcome::Stopped;
                 }
                 report::warn(context, Some(command), &error);
@@ -261,6 +274,19 @@ impl Transaction<'_> {
         }
         Ok(outcome)
     }
+}
+
+/// Returns the keys that `commands` may write. Returns `None` if they may write any, as a script or
+/// FLUSHDB does.
+fn written_keys(commands: &[Command]) -> Option<HashSet<&Key>> {
+    let writers = commands.iter().filter(|it| it.usage.writes());
+    let is_bounded = |it: &Command| !it.keys.is_empty() && !it.usage.needs_script_grant();
+    (writers.clone().all(is_bounded)).then(|| writers.flat_map(|it| &it.keys).collect())
+}
+
+/// True if `read` has keys, and none of them is `written`.
+fn is_spared(read: &Command, written: &HashSet<&Key>) -> bool {
+    !read.keys.is_empty() && read.keys.iter().all(|it| !written.contains(it))
 }
 
 /// Runs one `command` of a transaction. Returns true if `next` is an EXPIRE that was merged into

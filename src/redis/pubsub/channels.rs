@@ -118,21 +118,6 @@ impl Channels {
         (subscriptions.channels.len(), subscriptions.patterns.len())
     }
 
-    /// True if a client subscribes to `__keyspace@…` or `__keyevent@…`, also by a pattern.
-    pub(crate) fn has_keyspace_subscription(&self) -> bool {
-        const START: &[u8] = b"__key";
-        let is_keyspace = |name: &Vec<u8>| {
-            let rest = name.strip_prefix(START).unwrap_or_default();
-            let ends: [&[u8]; 5] = [b"space", b"event", b"*", b"?", b"["];
-            ends.iter().any(|it| rest.starts_with(it))
-        };
-        let subscriptions = self.lock();
-        let names = START.to_vec()..b"__kez".to_vec();
-        let channels = subscriptions.channels.range(names.clone()).map(|it| it.0);
-        let patterns = subscriptions.patterns.range(names).map(|it| it.0);
-        channels.chain(patterns).any(is_keyspace)
-    }
-
     pub(crate) fn latest_subscriber(&self) -> Option<SubscriberId> {
         self.lock().all.keys().next_back().copied()
     }

@@ -3,8 +3,8 @@
 //!
 //! A command encodes its reply straight into the buffer, so a large reply needs no intermediate
 //! copy. Only a reply that contains data can be refused for lack of memory. A command therefore
-//! writes such a reply before it changes anything, and the reply is discarded if the command fails. Once
-//! a transaction or script has written, its replies may overdraw the budget.
+//! writes such a reply before it changes anything, and the reply is discarded if the command fails.
+//! Once a transaction or script has had an effect, its replies may overdraw the budget.
 
 mod reply;
 
@@ -196,6 +196,15 @@ impl Output {
     pub(crate) fn unpin(&mut self) {
         self.pinned = 0;
         self.charge_for(0);
+    }
+
+    /// Takes the budget's [overdraft](Charge::take_overdraft) until the buffer fits again.
+    pub(crate) fn take_overdraft(&mut self) -> bool {
+        self.charge.take_overdraft()
+    }
+
+    pub(crate) fn has_overdraft(&self) -> bool {
+        self.charge.has_overdraft()
     }
 
     /// Adds replies in RESP. They are in memory already, so the budget cannot refuse them.

@@ -145,6 +145,22 @@ pub(super) async fn prepare_takeover(executor: &Executor) -> Result<(), ServiceE
     Ok(())
 }
 
+/// Waits for the writes of all peers within reach, after new settings have moved keys to this site.
+/// The former site has stopped deciding on them, but its last pops and locks may be on their way.
+///
+/// # Errors
+/// If the writes have not arrived in time.
+pub(super) async fn prepare_moved_keys(
+    executor: &Executor,
+    moves: u64,
+) -> Result<(), ServiceError> {
+    let site = &executor.port.site;
+    let writes = latest_writes(&site.handle, |_| true).await;
+    executor.store.require(Metadata::of_writes(&writes)).await?;
+    site.stand_ins.prepared_moves.store(moves, Ordering::SeqCst);
+    Ok(())
+}
+
 /// Returns the latest writes of the connected peers that `is_asked` selects.
 async fn latest_writes(site: &SiteHandle, is_asked: impl Fn(&SiteReport) -> bool) -> Clock {
     let mut writes = Clock::default();

@@ -1,8 +1,9 @@
 //! Runs the next commands here, or has their home run them. They may come from a client of this
 //! node or from a peer.
 //!
-//! The function [`dispatch`] repeats a command until it is answered or fails. Before each attempt,
-//! it looks up the command's home again, because an election may have replaced that node.
+//! The function [`dispatch`] is the one loop that repeats a command, until it is answered or fails.
+//! Before each attempt, it looks up the command's home again, because an election may have replaced
+//! that node.
 //!
 //! Invariant: a write is sent again only if it has certainly not run.
 
@@ -23,7 +24,7 @@ use crate::redis::exec::queue::CommandQueue;
 use crate::redis::exec::route::Route;
 use crate::redis::exec::seating::GroupScripts;
 use crate::redis::exec::transaction::Transaction;
-use crate::redis::exec::{Answered, Diversion, Execution, Executor};
+use crate::redis::exec::{Answered, Diversion, Execution, Executor, room};
 use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 use crate::service::site::HomePermit;
 
@@ -45,6 +46,8 @@ pub(crate) async fn dispatch<'e>(
         origin,
         retries: Retries::default(),
     };
+    // The credit of a delegated transaction is its home's decision.
+    run.context.has_job_credit &= matches!(origin, Origin::Home);
     loop {
         let result = match run.retries.first_place.take() {
             None => run.attempt().await,
@@ -57,6 +60,7 @@ pub(crate) async fn dispatch<'e>(
             }
             Err(Setback::Failed(error)) if !error.is_transient() => return Err(error),
             Err(Setback::InDoubt(count)) => run.queue.doubt(count),
+            Err(Setback::Separated) => {}
             Err(setback) => {
                 let _ = Box::pin(replies::settle(run.context)).await;
                 Box::pin(run.retries.wait(run.context, setback, origin)).await?;
@@ -219,16 +223,31 @@ impl Dispatch<'_, '_, '_> {
             adopted.map_err(CommandError::from)?;
             retries::check_client(self.context).await;
         }
+        if is_assigned
+            && route.is_decision
+            && let Some(moves) = site.stand_ins.unprepared_moves(&site.handle)
+        {
+            let prepared = Box::pin(accession::prepare_moved_keys(self.executor, moves)).await;
+            prepared.map_err(CommandError::from)?;
+            retries::check_client(self.context).await;
+        }
         let stands_in = is_assigned && site.stands_in_for(route.home);
         if stands_in && route.is_decision {
             let prepared = Box::pin(accession::prepare_takeover(self.executor)).await;
             prepared.map_err(CommandError::from)?;
             retries::check_client(self.context).await;
         }
+        if let Some(transaction) = self.transaction.filter(|_| !self.context.has_job_credit) {
+            self.context.has_job_credit =
+                room::pay_for_record(self.context, transaction.commands());
+        }
         let is_first = !self.context.held.is_pending();
         let start = self.context.out.offset();
         let result = self.execute(Some(route)).await;
         let context = &mut *self.context;
+        if route.writes && result.is_ok() && self.queue.first().blocking().is_some() {
+            site.job_credit.earn(context.out.after(start).len());
+        }
         if stands_in && route.writes {
             site.stand_ins.record(&context.caller.written);
         }
@@ -264,6 +283,7 @@ impl Dispatch<'_, '_, '_> {
         let context = &mut *self.context;
         match (executor.execute(context, self.queue, transaction, self.origin, diversion)).await? {
             Execution::Done(answered) => Ok(answered),
+            Execution::Separated => Err(Setback::Separated),
             Execution::Diverted(count, owner, cause) => {
                 let commands = &self.queue.together()[..count];
                 let route = route.unwrap_or(Route::LEAST);

@@ -15,14 +15,8 @@ pub(super) fn start(site: &SiteState, metrics: &Metrics) {
     metrics.set_limit("redis-waiters-max-bytes", site.tickets.memory.limit());
     metrics.set_limit("redis-subscriptions-max-bytes", site.memory.subscriptions);
     set(&metrics.redis_site, &site.name().to_string(), 1);
-    for prefix in site.roles.global.prefixes.names() {
+    for prefix in site.roles().global.prefixes.names() {
         set(&metrics.redis_global_prefix, prefix, 1);
-    }
-    for assignment in site.roles.assignments.names() {
-        set(&metrics.redis_assigned_prefix, &assignment, 1);
-    }
-    for (name, prefix) in site.roles.assignments.queues() {
-        set(&metrics.redis_queue_prefix, &format!("{name}={prefix}"), 1);
     }
     for cause in Outage::ALL.map(Outage::label) {
         metrics.redis_outage_closes.with_label_values(&[cause]);
@@ -39,10 +33,8 @@ pub(super) fn start(site: &SiteState, metrics: &Metrics) {
 pub(super) fn update(site: &SiteState, metrics: &Metrics, relays: usize, arriving_bytes: usize) {
     let channels = &site.channels;
     let (subscribers, subscription_bytes) = channels.size();
-    let has_keyspace = channels.has_keyspace_subscription();
     for (gauge, value) in [
         (&metrics.redis_relays_running, relays),
-        (&metrics.redis_keyspace_subscription, has_keyspace.into()),
         (&metrics.redis_subscribers, subscribers),
         (
             &metrics.redis_scripts_running,

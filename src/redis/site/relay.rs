@@ -106,11 +106,8 @@ impl<'r> OutgoingRelay<'r> {
         let port = context.port;
         let commands = self.queued.unwrap_or_default().iter().chain(self.commands);
         let bytes = (commands.clone().map(|it| it.request.encoded_size_max())).sum();
-        let channel = port.site.handle.channel_to(peer);
-        let Some(channel) = channel.filter(|_| context.out.pin(bytes).is_ok()) else {
-            context.out.unpin();
-            return Err(NOT_TAKEN);
-        };
+        let channel = port.site.handle.channel_to(peer).ok_or(NOT_TAKEN)?;
+        (context.out.pin(bytes)).inspect_err(|_| context.out.unpin())?;
         let history = match sender {
             RelaySender::OtherSite => &port.assigned_metadata,
             RelaySender::Peer | RelaySender::Home(..) => &port.metadata,
@@ -124,6 +121,7 @@ impl<'r> OutgoingRelay<'r> {
                 let for_owner = is_delegated.then(|| watch::for_owner(context));
                 for_owner.unwrap_or_else(|| context.watches.to_vec())
             }),
+            has_job_credit: context.has_job_credit,
         };
         if self.route.is_decision {
             port.site.scripting.share(&channel).await;
@@ -170,6 +168,7 @@ impl<'r> OutgoingRelay<'r> {
                     error => error.into(),
                 },
                 Some(RelayRefusal::Delayed) => CommandError::Delayed.into(),
+                Some(RelayRefusal::NoRoom) => CommandError::NoRoom.into(),
                 Some(RelayRefusal::Closed(_)) | None => NOT_TAKEN,
             }));
         }

@@ -1,16 +1,18 @@
 //! Decides whether a command that has not run gets another attempt, and waits until it may.
 //!
-//! A command seeks its home under one deadline. A *long span* (protocol §29), or the cooldown after
-//! one, suspends that deadline.
+//! All attempts share one deadline. A *long span* (protocol §29), or the cooldown after one,
+//! suspends that deadline.
 //!
 //! Invariants:
 //! - A command that waits here has had no effect, and holds neither key locks nor a permit. It
 //!   therefore delays no script and no handover.
-//! - After each wait, the command is dropped if its client has gone.
+//! - After each wait, the command is dropped if its client has gone. Only the client's node can
+//!   tell, so a relayed command returns there after a refusal or a long wait.
 
 use std::pin::pin;
 use std::time::Duration;
 
+use rand::RngExt;
 use tokio::sync::MutexGuard;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -21,15 +23,23 @@ use crate::redis::commands::context::Context;
 use crate::redis::exec::DiversionCause;
 use crate::redis::exec::origin::Origin;
 use crate::redis::exec::route::Route;
+use crate::redis::random;
 use crate::redis::resp::error::{CommandError, CommandResult, LONG_SPAN};
 use crate::service::site::SiteView;
 
-/// The time for which a command tries to reach its home.
-const SEARCH_TIME: Duration = Duration::from_secs(5);
+/// The time for which a command is repeated.
+const RETRY_TIME: Duration = Duration::from_secs(5);
 
 /// The pause before another attempt doubles from the first to the second.
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
+
+/// The longest pause of a command that has found no memory. Its attempts can be costly.
+const ROOM_PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// A script may have to restart once to get the right to lock undeclared keys, and once to join
+/// the queue of slow scripts. Both are queues, so the deadline does not apply.
+const RESTARTS_MAX: u32 = 2;
 
 /// The pause before an attempt that depends on an owner: on its link, or the end of its long span.
 const OWNER_PAUSE: Duration = Duration::from_millis(20);
@@ -53,7 +63,9 @@ pub(super) enum Setback {
     NotDelegated(DiversionCause),
     /// This many commands were sent and may have run, but no response has arrived.
     InDoubt(usize),
-    /// The first command has failed. It is repeated only if a long span is the cause.
+    /// A batch has failed, and its commands will run one by one.
+    Separated,
+    /// The first command has failed. It is repeated if the cause will pass.
     Failed(CommandError),
 }
 
@@ -66,10 +78,11 @@ impl From<CommandError> for Setback {
 /// The state between one command's attempts.
 #[derive(Default)]
 pub(super) struct Retries<'p> {
-    /// The end of the search for a home, and the error that the command then gets.
+    /// The end of the attempts, and the error that the command then gets.
     deadline: Option<(Instant, CommandError)>,
     pause: Duration,
     delegations: u32,
+    restarts: u32,
     /// Held by the first of the long groups that have waited for the node's cooldown.
     pub(super) first_place: Option<MutexGuard<'p, ()>>,
 }
@@ -79,16 +92,27 @@ impl<'p> Retries<'p> {
         self.delegations < DELEGATIONS_MAX
     }
 
-    /// Fails once the command must seek no further home.
+    /// Fails once the command must get no further attempt.
     pub(super) fn check_time(&mut self, context: &Context) -> CommandResult {
         let now = Instant::now();
         let (deadline, error) = self
             .deadline
-            .get_or_insert((now + SEARCH_TIME, CommandError::NoHome));
+            .get_or_insert((now + RETRY_TIME, CommandError::NoHome));
         if now >= *deadline || context.port.shutdown.is_overdue() {
             return Err(error.clone());
         }
         Ok(())
+    }
+
+    /// Makes `cause` the error that the command gets at its deadline.
+    fn record(&mut self, cause: CommandError) {
+        let deadline = self.deadline.take().map(|it| it.0);
+        self.deadline = Some((deadline.unwrap_or(Instant::now() + RETRY_TIME), cause));
+    }
+
+    fn double_pause(&mut self, limit: Duration) -> Duration {
+        self.pause = (2 * self.pause).clamp(PAUSE_MIN, limit);
+        self.pause
     }
 
     /// Waits until the next attempt. Returns the command's error if waiting cannot help.
@@ -104,10 +128,27 @@ impl<'p> Retries<'p> {
                 let _ = timeout_at(*deadline, context.port.site.handle.until(is_placed)).await;
                 sleep(PAUSE_MIN).await;
             }
-            (Setback::Declined(cause), Some((_, error))) => {
-                *error = cause;
-                self.pause = (2 * self.pause).clamp(PAUSE_MIN, PAUSE_MAX);
-                sleep(self.pause).await;
+            (Setback::Declined(cause), _) => {
+                sleep(self.double_pause(PAUSE_MAX)).await;
+                if origin.is_relayed() {
+                    return Err(cause);
+                }
+                self.record(cause);
+            }
+            (Setback::Failed(cause @ CommandError::Changed), _) => {
+                self.record(cause);
+                self.check_time(context)?;
+            }
+            // Only the client's node waits, because only it can tell whether the client stays.
+            (Setback::Failed(cause @ CommandError::NoRoom), _) if !origin.takes_back(&cause) => {
+                self.record(cause);
+                self.check_time(context)?;
+                // The jitter keeps commands that compete for memory from retrying together.
+                let jitter = random::with(|it| it.random_range(0.5..1.0));
+                sleep(self.double_pause(ROOM_PAUSE_MAX).mul_f64(jitter)).await;
+            }
+            (Setback::Failed(CommandError::Restart), _) if self.restarts < RESTARTS_MAX => {
+                self.restarts += 1;
             }
             (Setback::NotDelegated(DiversionCause::Queued), _) => {
                 self.delegations = DELEGATIONS_MAX;
@@ -120,7 +161,7 @@ impl<'p> Retries<'p> {
                 *self = Self::default();
                 self.first_place = await_spans(context, error, origin).await?;
             }
-            (Setback::InDoubt(_) | Setback::NoHome(_) | Setback::Declined(_), _) => {}
+            (Setback::InDoubt(_) | Setback::NoHome(_) | Setback::Separated, _) => {}
         }
         check_client(context).await;
         Ok(())
@@ -172,16 +213,14 @@ async fn await_spans<'p>(
             } else {
                 sleep(OWNER_PAUSE).await;
             }
-            // Only the node that has relayed the command can tell whether its client is still
-            // there.
-            if matches!(origin, Origin::Peer | Origin::OtherSite) {
-                return Err(error);
-            }
         }
         CommandError::Delayed => {}
         CommandError::NoKeyLock | CommandError::NoUndeclaredKeyLock
             if port.long_groups.has_one_ended_after(arrival) => {}
         _ => return Err(error),
+    }
+    if origin.is_relayed() {
+        return Err(LONG_SPAN);
     }
     Ok(None)
 }

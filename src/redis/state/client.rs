@@ -12,7 +12,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::wire::relay::{RelayedClient, decode_head, encode_head};
 use crate::redis::keyspace::names::Database;
 use crate::redis::resp::error::{CommandError, CommandResult};
-use crate::security::tokens::{Grants, Token};
+use crate::security::tokens::{self, Grants, Token};
 
 /// The settings of one connection.
 #[derive(Debug)]
@@ -141,14 +141,31 @@ impl ClientState {
         grants.is_none_or(|it| it.may_monitor() || it.may_read(&database.prefix(b"")))
     }
 
-    /// Logs in with a token. A node without a tokens file accepts any password, so that clients can
-    /// be given their tokens before the nodes require tokens.
-    pub(crate) fn log_in(&mut self, password: &[u8], port: &PortState) -> CommandResult {
-        if let Some(tokens) = &port.security.tokens {
-            let token = tokens.current().find(password.trim_ascii()).cloned();
-            self.set_token(token.ok_or(CommandError::WrongPassword)?);
+    /// Logs in with a token. A node without a tokens file answers as a Redis without a password
+    /// does. It also accepts anything in the form of a token, so that clients can be given their
+    /// tokens before the nodes require them.
+    pub(crate) fn log_in(
+        &mut self,
+        user: Option<&[u8]>,
+        password: &[u8],
+        port: &PortState,
+    ) -> CommandResult {
+        let password = password.trim_ascii();
+        match (&port.security.tokens, user) {
+            (Some(tokens), _) => {
+                let token = tokens.current().find(password).cloned();
+                self.set_token(token.ok_or(CommandError::WrongPassword)?);
+                Ok(())
+            }
+            (None, _) if tokens::is_well_formed(password) => Ok(()),
+            (None, Some(b"default")) => Ok(()),
+            (None, Some(_)) => Err(CommandError::WrongPassword),
+            // Clients recognize this error by its first words.
+            (None, None) => Err(CommandError::invalid(
+                "AUTH <password> called without any password configured for the default user; \
+                 this node has no --tokens-file",
+            )),
         }
-        Ok(())
     }
 
     fn set_token(&mut self, token: Arc<Token>) {

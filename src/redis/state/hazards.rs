@@ -1,4 +1,4 @@
-//! The state with which a home detects commands that are safe with a single Redis server, but can
+//! The state with which a home detects an LTRIM that is safe with a single Redis server, but can
 //! lose writes between sites (ADR 65).
 
 use std::collections::BTreeMap;
@@ -12,8 +12,7 @@ use crate::metrics::{Metrics, as_gauge};
 /// The latest LRANGE is remembered for at most this many keys.
 const RANGES_MAX: u64 = 256;
 
-/// After a command has caused a warning, commands of that name are not checked again for this many
-/// seconds.
+/// After a warning, no LTRIM is checked for this many seconds.
 const QUIET_S: u64 = 60;
 
 #[derive(Debug, Default)]
@@ -21,8 +20,8 @@ pub(crate) struct HazardLog {
     /// The hash of a key and the size of the key's latest LRANGE, indexed by that hash modulo
     /// [`RANGES_MAX`].
     ranges: Mutex<BTreeMap<u64, (u64, u64)>>,
-    /// The Unix time and the key of each command's latest warning.
-    warnings: Mutex<BTreeMap<&'static str, (u64, String)>>,
+    /// The Unix time of the latest warning.
+    warned_at_s: Mutex<Option<u64>>,
 }
 
 impl HazardLog {
@@ -48,20 +47,16 @@ impl HazardLog {
         })
     }
 
-    pub(crate) fn has_warned_lately(&self, command: &str, now_s: u64) -> bool {
-        let warnings = self.warnings.lock();
-        (warnings.get(command)).is_some_and(|(time_s, _)| now_s.abs_diff(*time_s) < QUIET_S)
+    pub(crate) fn has_warned_lately(&self, now_s: u64) -> bool {
+        (self.warned_at_s.lock()).is_some_and(|time_s| now_s.abs_diff(time_s) < QUIET_S)
     }
 
-    /// Raises the warning for `command` in the metrics. The metric's label shows `key`, which
-    /// replaces the key of that command's previous warning.
-    pub(crate) fn warn(&self, command: &'static str, key: &Key, now_s: u64, metrics: &Metrics) {
-        let mut warnings = self.warnings.lock();
-        let gauges = &metrics.redis_hazard;
-        if let Some((_, previous)) = warnings.insert(command, (now_s, key.as_str().to_owned())) {
-            let _ = gauges.remove_label_values(&[command, &previous]);
-        }
-        let gauge = gauges.with_label_values(&[command, key.as_str()]);
+    /// Raises the warning in the metrics. They show only the database of `key`, because a key's
+    /// name may be a secret.
+    pub(crate) fn warn(&self, key: &Key, now_s: u64, metrics: &Metrics) {
+        *self.warned_at_s.lock() = Some(now_s);
+        let database = key.as_str().split('/').nth(1).unwrap_or_default();
+        let gauge = metrics.redis_hazard.with_label_values(&["LTRIM", database]);
         gauge.set(as_gauge(now_s));
     }
 }

@@ -7,12 +7,17 @@
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use crate::core::wire::relay::{RelayFrame, WaiterMessage};
+use crate::metrics::Metrics;
 use crate::redis::keyspace::names::Database;
 use crate::service::site::{RelayChannel, SiteHandle};
 
-/// A set of databases that only grows, with one bit for each.
+/// Two sets of databases that only grow, with one bit for each.
 #[derive(Debug, Default)]
-pub(crate) struct JobDatabases(AtomicU16);
+pub(crate) struct JobDatabases {
+    with_workers: AtomicU16,
+    /// The databases in which this node has accepted a pop that a second site would forbid.
+    with_pops: AtomicU16,
+}
 
 impl JobDatabases {
     pub(crate) fn is_empty(&self) -> bool {
@@ -32,9 +37,21 @@ impl JobDatabases {
         }
     }
 
+    /// Shows a pop of an ordinary key in the metrics, where `causet region add` looks for it.
+    pub(crate) fn record_pop(&self, database: Database, metrics: &Metrics) {
+        let bit = 1 << database.number();
+        if self.with_pops.fetch_or(bit, Ordering::Relaxed) & bit == 0 {
+            let label = [database.number().to_string()];
+            metrics
+                .redis_popped_database
+                .with_label_values(&label)
+                .set(1);
+        }
+    }
+
     /// Adds the databases of a peer's message.
     pub(crate) fn merge(&self, bits: u16) {
-        self.0.fetch_or(bits, Ordering::SeqCst);
+        self.with_workers.fetch_or(bits, Ordering::SeqCst);
     }
 
     pub(crate) fn share(&self, peer: &RelayChannel) {
@@ -45,6 +62,6 @@ impl JobDatabases {
     }
 
     fn bits(&self) -> u16 {
-        self.0.load(Ordering::SeqCst)
+        self.with_workers.load(Ordering::SeqCst)
     }
 }

@@ -1,10 +1,11 @@
 //! The state of the Redis port that concerns its site (ADR 48). The `Site` actor has the elections.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::foreign_watches::ForeignWatches;
 use super::hazards::HazardLog;
+use super::job_credit::JobCredit;
 use super::job_databases::JobDatabases;
 use super::stand_ins::StandIns;
 use super::tickets::TicketOffice;
@@ -30,10 +31,8 @@ const SERVICES_MAX: usize = 64;
 pub(crate) struct SiteState {
     pub(crate) handle: SiteHandle,
     name: Zone,
-    /// The number of sites in the table `[regions]`; zero without that table.
-    pub(crate) listed_sites: usize,
-    pub(crate) roles: KeyRoles,
     pub(crate) job_databases: JobDatabases,
+    pub(crate) job_credit: JobCredit,
     pub(crate) stand_ins: StandIns,
     pub(crate) tickets: TicketOffice,
     pub(crate) foreign_watches: ForeignWatches,
@@ -76,9 +75,8 @@ impl SiteState {
             publisher: Publisher::new(name.clone(), run, memory.transit),
             services: Mutex::new([name.to_string().into(), USUAL_SERVICE.into()].into()),
             name,
-            listed_sites: BTreeSet::from_iter(settings.member_regions.values()).len(),
-            roles: settings.key_roles(),
             job_databases: JobDatabases::default(),
+            job_credit: JobCredit::with_limit(settings.limits.bodies_max_bytes),
             hazards: HazardLog::default(),
             stand_ins: StandIns::default(),
             tickets: TicketOffice::new(settings),
@@ -90,22 +88,27 @@ impl SiteState {
         &self.name
     }
 
+    /// Returns the present roles of the keys.
+    pub(crate) fn roles(&self) -> Arc<KeyRoles> {
+        self.handle.view.get().homes.roles.clone()
+    }
+
     /// Returns the home for the keys of `database`. That is the site's home, unless the whole
     /// database is global or assigned to one site.
     pub(crate) fn home_of_database(&self, database: Database) -> KeyHome {
-        self.roles.home_of(&Key::new(&database.prefix(b"")))
+        self.roles().home_of(&Key::new(&database.prefix(b"")))
     }
 
     /// True if `database` is configured to hold job queues.
     pub(crate) fn is_queue(&self, database: Database) -> bool {
-        (self.roles.assignments).is_queue(self.home_of_database(database))
+        let home = self.home_of_database(database);
+        self.roles().assignments.is_queue(home)
     }
 
     /// True if some keys may be job queues.
     pub(crate) fn may_have_jobs(&self) -> bool {
-        !(self.roles.assignments.is_empty()
-            && self.roles.global.is_empty()
-            && self.job_databases.is_empty())
+        let roles = self.roles();
+        !(roles.assignments.is_empty() && roles.global.is_empty() && self.job_databases.is_empty())
     }
 
     /// True if `database` belongs to a site that is unreachable. This node must then remove none of

@@ -5,7 +5,7 @@
 //! command that no two sites may run unaware of each other) on its assigned keys. If no site has
 //! stood in, no command waits at all.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -22,6 +22,8 @@ pub(crate) struct StandIns {
     adopted: Mutex<Clock>,
     /// The beginning of the last take-over for which this node has fetched its peers' writes.
     pub(crate) prepared_for_ms: AtomicU64,
+    /// The number of moves of keys to this site for which this node has done the same.
+    pub(crate) prepared_moves: AtomicU64,
 }
 
 impl StandIns {
@@ -39,6 +41,12 @@ impl StandIns {
     pub(crate) fn unadopted(&self, site: &SiteHandle) -> Option<Clock> {
         let reported = &site.view.get().homes.foreign_stand_ins;
         (!self.adopted.lock().dominates(reported)).then(|| reported.clone())
+    }
+
+    /// Returns the number of moves of keys to this site, unless this node is prepared for them all.
+    pub(crate) fn unprepared_moves(&self, site: &SiteHandle) -> Option<u64> {
+        let moves = site.view.get().homes.key_moves;
+        (self.prepared_moves.load(Ordering::SeqCst) != moves).then_some(moves)
     }
 
     /// Adds `writes` to the causal dependencies of all commands that use `store`.

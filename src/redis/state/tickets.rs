@@ -19,6 +19,9 @@ use crate::core::wire::relay::{AwaitedParts, TicketId, WaiterMessage};
 /// The most retries of blocking commands that this node has in flight to any one node.
 const ATTEMPTS_MAX: usize = 512;
 
+/// Any further assignments share the limits on retries with these.
+const ASSIGNMENTS_APART: usize = 32;
+
 /// The keys for which one command waits.
 #[derive(Debug, Clone)]
 pub(crate) struct Wait {
@@ -55,14 +58,13 @@ pub(crate) struct TicketOffice {
     pub(crate) memory: BodyBudget,
     /// Limits the retries of blocking commands that are in flight to each home.
     /// There is one semaphore for the site's home, one for the global home, and one for each
-    /// `--redis-home` assignment.
-    attempts: Vec<Semaphore>,
+    /// assignment.
+    attempts: [Semaphore; 2 + ASSIGNMENTS_APART],
 }
 
 impl TicketOffice {
     pub(super) fn new(settings: &Settings) -> Self {
         let (sender, events) = unbounded_channel();
-        let homes = 0..2 + settings.redis_home.len();
         Self {
             latest: AtomicU64::new(0),
             sender,
@@ -71,7 +73,7 @@ impl TicketOffice {
             // Blocked commands get 3/8 of the request budget, and the waiters registered at this
             // node another 3/8. That leaves a quarter for other commands.
             memory: BodyBudget::with_limit(settings.limits.bodies_max_bytes / 8 * 3),
-            attempts: homes.map(|_| Semaphore::new(ATTEMPTS_MAX)).collect(),
+            attempts: std::array::from_fn(|_| Semaphore::new(ATTEMPTS_MAX)),
         }
     }
 
@@ -81,7 +83,7 @@ impl TicketOffice {
         &self.attempts[match home {
             KeyHome::Site | KeyHome::Several => 0,
             KeyHome::Global => 1,
-            KeyHome::Assigned(index) => 2 + index,
+            KeyHome::Assigned(index) => 2 + index % ASSIGNMENTS_APART,
         }]
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// One right. No grant implies another, except that `Admin` implies `Monitor`. Nodes relay
+/// One right. `Admin` implies `Monitor`, and [`Grants::all`] together imply `Script`. Nodes relay
 /// grants to each other, so a new variant must come last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Grant {
@@ -29,9 +29,11 @@ pub enum Grant {
 pub struct Grants(Vec<Grant>);
 
 impl Grants {
-    /// Returns the grants that allow every request of an HTTP client.
+    const ALL: [Grant; 3] = [Grant::ReadAll, Grant::WriteAll, Grant::Admin];
+
+    /// Returns the grants that allow everything.
     pub fn all() -> Self {
-        Self(vec![Grant::ReadAll, Grant::WriteAll, Grant::Admin])
+        Self(Self::ALL.into())
     }
 
     /// Returns the individual grants.
@@ -83,7 +85,8 @@ impl Grants {
 
     /// True if Redis scripts may be loaded and run.
     pub fn may_script(&self) -> bool {
-        self.0.contains(&Grant::Script)
+        let has = |grant: &Grant| self.0.contains(grant);
+        has(&Grant::Script) || Self::ALL.iter().all(has)
     }
 
     /// Checks that a token can have these grants.

@@ -40,8 +40,8 @@ impl StepCause {
     }
 }
 
-/// A shared flag that is true once a Redis transaction or script has written, or may have. From
-/// then on the transaction or script must not be cancelled.
+/// A shared flag that is true once a Redis transaction or script has had an effect, or may have.
+/// From then on the transaction or script must not be cancelled.
 pub(crate) type MustFinish = Rc<Cell<bool>>;
 
 /// The facts about a group (a Redis transaction, script or command of several writes) that are
@@ -71,6 +71,8 @@ pub(crate) struct Group {
     /// first write may then use the store's reserve, a margin that lets a group finish in a full
     /// store.
     pub(crate) is_admitted: bool,
+    /// True if the group's writes may exceed even the reserve, because a pop has paid for them.
+    pub(crate) is_prepaid: bool,
     /// True once the group has tried to add data.
     pub(crate) has_added: bool,
     /// True once the group has sent a reply or published a message.
@@ -188,6 +190,7 @@ impl Group {
     pub(super) fn role(&self) -> GroupRole {
         match (self.has_written(), self.span()) {
             _ if self.trial.is_some() => GroupRole::Trial,
+            _ if self.is_prepaid => GroupRole::Prepaid,
             (true, Some(_)) => GroupRole::InSpan,
             (true, None) => GroupRole::InSteps,
             (false, _) if self.is_admitted => GroupRole::Admitted,

@@ -5,7 +5,6 @@ use tokio::sync::oneshot;
 use crate::core::gate::ClientOutcome;
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
-use crate::core::metadata::GroupRole;
 use crate::core::request::batch::BATCH_MAX;
 use crate::core::wire::forward::{KvsRequest, KvsResponse, RunResponse, WriteConcern, WriteRun};
 use crate::service::error::ServiceError;
@@ -43,7 +42,7 @@ impl Unconfirmed {
         // Waiting for the replicas here keeps `uncopied` short. Inside a span (an atomic set of
         // writes) such a wait is impossible, because writes reach the peers only when the span
         // ends. The span has its own size limit.
-        if self.uncopied.len() >= BATCH_MAX && request.metadata.role != GroupRole::InSpan {
+        if self.uncopied.len() >= BATCH_MAX && !request.metadata.is_in_span {
             self.await_copies(handle, concern).await;
         }
         let (response, persisted) =

@@ -118,9 +118,9 @@ fn assignments_get_a_warning_if_they_differ_or_name_a_site_without_a_node() {
     assert_warnings(&["a site that no node has (wset)"], |it| {
         assign(it, ["wset"; 4]);
     });
-    assert_warnings(&["assign different prefixes to sites"], |it| {
-        assign(it, ["east", "east", "west", "west"]);
-    });
+    let disputed = status(|it| assign(it, ["east", "east", "west", "west"]));
+    assert_findings(&disputed["problems"], &["disagree on the site of redis/3/"]);
+    assert_findings(&disputed["warnings"], &["assign different prefixes"]);
 }
 
 #[test]

@@ -9,15 +9,25 @@ use hyper::Uri;
 use crate::core::id::Address;
 
 /// The host and port at which a replica accepts HTTP requests. It is parsed from
-/// `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`, and displayed as `HOST:PORT`. Only the
-/// first form uses TLS.
+/// `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`, and displayed as `HOST:PORT`. The last
+/// form uses TLS only for a token.
 ///
 /// Peers may know the replica by a different address, for example when the replica runs in a
 /// container with a published port.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Endpoint {
     authority: String,
-    uses_tls: bool,
+    scheme: Scheme,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Scheme {
+    Http,
+    Https,
+    /// The operator has written none, which means plain HTTP.
+    Unstated,
+    /// The operator has written none, but has a token. Only loopback gets plain HTTP.
+    HttpsBeyondLoopback,
 }
 
 /// The error for a string that is not a valid [`Endpoint`]. The error does not quote the string,
@@ -36,17 +46,52 @@ pub enum ParseEndpointError {
 impl Endpoint {
     /// Returns the same host and port, to be contacted with or without TLS.
     pub(crate) fn with_tls(self, uses_tls: bool) -> Self {
-        Self { uses_tls, ..self }
+        let scheme = if uses_tls {
+            Scheme::Https
+        } else {
+            Scheme::Http
+        };
+        Self { scheme, ..self }
+    }
+
+    /// Makes an endpoint without a scheme use TLS, unless it is on this machine.
+    pub(crate) fn guard_token(&mut self) {
+        if self.scheme == Scheme::Unstated {
+            self.scheme = Scheme::HttpsBeyondLoopback;
+        }
     }
 
     pub(crate) fn uses_tls(&self) -> bool {
-        self.uses_tls
+        match self.scheme {
+            Scheme::Http | Scheme::Unstated => false,
+            Scheme::Https => true,
+            Scheme::HttpsBeyondLoopback => !self.is_loopback(),
+        }
+    }
+
+    /// Returns the endpoint of a node that a configuration file lists.
+    pub(crate) fn of_node(node: Address, uses_tls: bool) -> Self {
+        Self {
+            authority: node.to_string(),
+            scheme: if uses_tls {
+                Scheme::Https
+            } else {
+                Scheme::Unstated
+            },
+        }
     }
 
     /// Returns the endpoint of `member`, whose address this node has reported. The endpoint keeps
     /// this node's scheme, so that no response can downgrade a command from TLS to plain HTTP.
     pub(crate) fn of_member(&self, member: Address) -> Self {
-        Self::from(member).with_tls(self.uses_tls)
+        Self {
+            authority: member.to_string(),
+            scheme: if self.uses_tls() {
+                Scheme::Https
+            } else {
+                self.scheme
+            },
+        }
     }
 
     /// True if the host is `localhost` or a loopback address. No name is looked up.
@@ -59,7 +104,7 @@ impl Endpoint {
     fn plain(authority: String) -> Self {
         Self {
             authority,
-            uses_tls: false,
+            scheme: Scheme::Http,
         }
     }
 }
@@ -72,11 +117,11 @@ impl FromStr for Endpoint {
             return Err(ParseEndpointError::HasCredentials);
         }
         let text = text.trim();
-        let (scheme, authority) = text.split_once("://").unwrap_or(("http", text));
-        let uses_tls = match scheme.to_ascii_lowercase().as_str() {
-            "http" => false,
-            "https" => true,
-            _ => return Err(ParseEndpointError::Malformed),
+        let (scheme, authority) = match text.split_once("://") {
+            None => (Scheme::Unstated, text),
+            Some((name, rest)) if name.eq_ignore_ascii_case("http") => (Scheme::Http, rest),
+            Some((name, rest)) if name.eq_ignore_ascii_case("https") => (Scheme::Https, rest),
+            Some(_) => return Err(ParseEndpointError::Malformed),
         };
         let authority = authority.trim_suffix('/');
         let uri: Uri = format!("http://{authority}/")
@@ -88,7 +133,8 @@ impl FromStr for Endpoint {
         if !is_only_authority || uri.port_u16().is_none() {
             return Err(ParseEndpointError::Malformed);
         }
-        Ok(Self::plain(authority.to_owned()).with_tls(uses_tls))
+        let authority = authority.to_owned();
+        Ok(Self { authority, scheme })
     }
 }
 
@@ -156,6 +202,20 @@ mod tests {
             let node: Endpoint = text.parse().unwrap();
             let member = node.of_member("b:2".parse().unwrap());
             assert_eq!((node.uses_tls(), member.uses_tls()), (uses_tls, uses_tls));
+        }
+    }
+
+    #[test]
+    fn a_token_makes_an_address_without_a_scheme_use_tls_beyond_loopback() {
+        for (text, at_node, at_member) in [
+            ("a:1", true, true),
+            ("localhost:1", false, true),
+            ("http://a:1", false, false),
+        ] {
+            let mut node: Endpoint = text.parse().unwrap();
+            node.guard_token();
+            let member = node.of_member("b:2".parse().unwrap());
+            assert_eq!((node.uses_tls(), member.uses_tls()), (at_node, at_member));
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! An export that has warnings, for example because of a network partition, is marked as partial in
 //! its file name. The newest export that is not partial is always kept, so a long outage cannot
-//! displace the last export that has the writes of every region.
+//! displace the last export that has the writes of every region. If the whole cluster has begun again
+//! without its data, no node knows of the loss. The last export from before it is then set aside.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -14,6 +15,7 @@ use time::UtcDateTime;
 const STEM_FORM: &str = "causet-0000-00-00T00-00-00.000Z";
 const WHOLE: &str = ".jsonl";
 const PARTIAL: &str = "-partial.jsonl";
+const BEFORE_LOSS: &str = "-before-loss.jsonl";
 
 /// The directory and the time-stamped file name of one new export.
 #[derive(Debug)]
@@ -27,15 +29,9 @@ impl Archive {
     /// missing.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
-        let now = UtcDateTime::now();
-        let (hour, minute, second, ms) = now.as_hms_milli();
-        let stem = format!(
-            "causet-{}T{hour:02}-{minute:02}-{second:02}.{ms:03}Z",
-            now.date()
-        );
         Ok(Self {
             directory: directory.to_owned(),
-            stem,
+            stem: stem_at(UtcDateTime::now()),
         })
     }
 
@@ -54,12 +50,7 @@ impl Archive {
     pub(crate) fn file(&self, is_partial: bool, count: usize) -> io::Result<PathBuf> {
         let path = self.path(if is_partial { PARTIAL } else { WHOLE });
         fs::rename(self.draft(), &path)?;
-        let mut others = Vec::new();
-        for entry in fs::read_dir(&self.directory)? {
-            let name = entry?.file_name().into_string().ok();
-            others.extend(name.filter(|it| is_export(it) && !it.starts_with(&self.stem)));
-        }
-        others.sort_unstable();
+        let others = self.others()?;
         let last_whole = others
             .iter()
             .rfind(|it| is_partial && !it.ends_with(PARTIAL));
@@ -73,6 +64,41 @@ impl Archive {
         }
         Ok(path)
     }
+
+    /// Renames the newest export that is not partial if it is older than all data of the cluster,
+    /// which begin at `first_run_ms`. Returns the new path, under which it is never deleted.
+    pub(crate) fn set_aside(&self, first_run_ms: u64) -> io::Result<Option<PathBuf>> {
+        let first_run =
+            UtcDateTime::from_unix_timestamp_nanos(i128::from(first_run_ms) * 1_000_000);
+        let first_stem = first_run.map_or_default(stem_at);
+        let last_whole = self
+            .others()?
+            .into_iter()
+            .rfind(|it| !it.ends_with(PARTIAL));
+        let Some(name) = last_whole.filter(|it| *it < first_stem) else {
+            return Ok(None);
+        };
+        let path = self.directory.join(name.replace(WHOLE, BEFORE_LOSS));
+        fs::rename(self.directory.join(name), &path)?;
+        Ok(Some(path))
+    }
+
+    /// Returns the names of the earlier exports, the oldest first.
+    fn others(&self) -> io::Result<Vec<String>> {
+        let mut others = Vec::new();
+        for entry in fs::read_dir(&self.directory)? {
+            let name = entry?.file_name().into_string().ok();
+            others.extend(name.filter(|it| is_export(it) && !it.starts_with(&self.stem)));
+        }
+        others.sort_unstable();
+        Ok(others)
+    }
+}
+
+fn stem_at(time: UtcDateTime) -> String {
+    let (hour, minute, second, ms) = time.as_hms_milli();
+    let date = time.date();
+    format!("causet-{date}T{hour:02}-{minute:02}-{second:02}.{ms:03}Z")
 }
 
 fn is_export(name: &str) -> bool {

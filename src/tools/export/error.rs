@@ -18,6 +18,8 @@ pub(crate) enum ExportError {
     Silent(String),
     #[error("--require-all is not met: {0}")]
     NotAll(String),
+    #[error("{0}; to export all the same, pass --allow-incomplete")]
+    Inexact(String),
     #[error("keys may be missing: {0}")]
     MemberDenied(AdminError),
     #[error("shard {0} is missing: {1}")]

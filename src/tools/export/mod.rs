@@ -44,14 +44,26 @@ pub(crate) struct ExportSummary {
     /// True if this export has warnings, has no keys, or has no keys for one of the requested
     /// prefixes. An earlier export may then be the better backup.
     pub(crate) is_partial: bool,
+    /// The cluster has no write from before this Unix time in milliseconds.
+    pub(crate) first_run_ms: Option<u64>,
 }
 
-/// Writes the keys of all shards that are in `scope`. If `requires_all` is true, the export fails
-/// instead of warning when it may lack writes, for example because a member is down.
+/// The defects for which an export fails. It records a warning for the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Strictness {
+    Lenient,
+    /// The export may lack writes, for example because a member is down.
+    AllWrites,
+    /// Also, data is lost, or a key has another name than its application uses. A Redis that takes
+    /// over from the cluster would keep each defect for good.
+    Exact,
+}
+
+/// Writes the keys of all shards that are in `scope`.
 pub(crate) async fn export(
     target: &Target,
     output: &Output,
-    requires_all: bool,
+    strictness: Strictness,
     scope: &ExportScope,
 ) -> Result<ExportSummary, ExportError> {
     let time = rfc_3339(UtcDateTime::now());
@@ -59,7 +71,7 @@ pub(crate) async fn export(
     let node = &target.node;
     let mut exporter = Exporter {
         output,
-        requires_all,
+        strictness,
         keys: 0,
         filter: LineFilter::new(scope, output.format),
         left_out: 0,
@@ -107,13 +119,15 @@ pub(crate) async fn export(
         )
     });
     exporter.report(warnings.collect()).await?;
-    // Lost data is only a warning, even if `requires_all` is true, because the export has all
-    // writes that still exist.
+    // Lost data does not fail `--require-all`, because the export has all writes that still exist.
     for shard in client.shards_with_losses(node).await.unwrap_or_default() {
         let warning = format!(
-            "shard {shard} has lost data in the last days: unless it was restored, only an earlier \
-             export has that data"
+            "shard {shard} has lost data: unless it was restored, only an earlier export has \
+             that data"
         );
+        if strictness == Strictness::Exact {
+            return Err(ExportError::Inexact(warning));
+        }
         exporter.record_warning(warning).await?;
     }
     if let count @ 1.. = exporter.filter.abbreviated {
@@ -122,7 +136,7 @@ pub(crate) async fn export(
             "causet has only the start and a hash of names beyond 1,024 characters, so \
              applications will not find {keys} in Redis"
         );
-        exporter.record_warning(warning).await?;
+        exporter.report(vec![warning]).await?;
     }
     let lacks_keys = exporter.keys == 0
         || scope
@@ -134,6 +148,7 @@ pub(crate) async fn export(
         left_out: exporter.left_out,
         unused_prefixes: exporter.filter.unused,
         is_partial: exporter.has_warnings || lacks_keys,
+        first_run_ms: survey.first_run_ms(),
     })
 }
 
@@ -145,7 +160,7 @@ fn rfc_3339(time: UtcDateTime) -> String {
 /// An export in progress.
 struct Exporter<'a> {
     output: &'a Output,
-    requires_all: bool,
+    strictness: Strictness,
     /// The number of keys written so far.
     keys: u64,
     filter: LineFilter<'a>,
@@ -167,11 +182,14 @@ impl Exporter<'_> {
         patience.announced()
     }
 
-    /// Records `warnings`, the reasons why the export may lack writes. If `requires_all` is true,
-    /// any warning is an error instead.
+    /// Records `warnings`, the reasons why the export may differ from the cluster. Fails instead
+    /// unless the export is lenient.
     async fn report(&mut self, warnings: Vec<String>) -> Result<(), ExportError> {
-        if self.requires_all && !warnings.is_empty() {
-            return Err(ExportError::NotAll(warnings.join("; ")));
+        match self.strictness {
+            _ if warnings.is_empty() => {}
+            Strictness::Lenient => {}
+            Strictness::AllWrites => return Err(ExportError::NotAll(warnings.join("; "))),
+            Strictness::Exact => return Err(ExportError::Inexact(warnings.join("; "))),
         }
         for warning in warnings {
             self.record_warning(warning).await?;

@@ -55,6 +55,8 @@ pub(crate) struct ImportOptions {
     /// True if the import adds lost fields, members and increments to existing keys. Implies
     /// `only_missing`.
     pub(crate) merges: bool,
+    /// True if the import also replaces the queues that clients have created since the export.
+    pub(crate) overwrites: bool,
     /// True if the import only reports what it would refuse.
     pub(crate) dry_run: bool,
     /// True if an export that failed, is cut off or was altered is imported anyway.
@@ -118,11 +120,13 @@ async fn run_passes(
         merges: options.merges,
         is_dry_run: options.dry_run,
     };
+    let spares_queues = !options.only_missing && !options.overwrites && plan.exported_ms > 0;
+    let spared = spares_queues.then_some(kept);
     let kept = options.only_missing.then_some(kept);
     if options.dry_run {
-        dry_run::predict_all(target, absence, kept, pending, report).await?;
+        dry_run::predict_all(target, absence, kept, spared, pending, report).await?;
     } else {
-        write::write_all(target, kept, pending, report).await?;
+        write::write_all(target, kept, spared, pending, report).await?;
     }
     input.check_unchanged()
 }

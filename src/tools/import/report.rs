@@ -202,7 +202,7 @@ impl Report {
         if self.unmerged > 0 {
             let keys = pluralize(self.unmerged, "key");
             KeyCounter::overwrite(&format!(
-                "warning: lists and streams are not merged, which affects {keys}; to get the \
+                "lists and streams are not merged, which affects {keys}; to get the \
                  backup's elements instead, delete or rename such a key, and repeat the command"
             ));
         }
@@ -227,7 +227,7 @@ impl Report {
     /// Fails if any part of the input was left out.
     pub(super) fn verdict(&self, is_dry_run: bool) -> Result<(), String> {
         let were = if is_dry_run { "would be" } else { "were" };
-        match (self.refused, self.reduced) {
+        match (self.refused + self.unmerged, self.reduced) {
             (0, 0) => Ok(()),
             (0, _) => Err(format!("not all members {were} written")),
             _ => Err(format!("not all lines {were} written")),

@@ -392,6 +392,7 @@ impl Harness {
             view: self.cluster.members().map(Member::address).collect(),
             removed: false,
             links: Vec::new(),
+            is_upgraded: true,
             shard_peers: peers.into_iter().map(Member::address).collect(),
         }
     }

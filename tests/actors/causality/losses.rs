@@ -64,14 +64,13 @@ fn a_restart_continues_the_reports_with_their_age() {
 }
 
 #[test]
-fn a_restored_report_ends_three_days_after_the_loss() {
+fn a_restored_report_does_not_end_with_time() {
     in_virtual_time(async {
-        let node = restart(3 * DAY_MS - 100).await;
-        assert!(age_s(&node) > 0);
+        let node = restart(4 * DAY_MS).await;
         node.hear(2, &[]).await;
         node.hear(3, &[]).await;
         pass(CONFIG.heartbeat_ms).await;
-        assert_ended(&node).await;
+        assert!(age_s(&node) >= 4 * 86_400);
     });
 }
 

@@ -1,9 +1,11 @@
 //! The keys of other sites: take-overs of their queues, and writes as their stand-in.
 
 use causet::core::clock::Clock;
-use causet::core::redis::home::{ResumptionRefusal, TakeoverRefusal};
-use causet::core::roles::{Assignments, KeyHome, KeyRoles};
+use causet::core::id::Key;
+use causet::core::redis::home::{Place, ResumptionRefusal, TakeoverRefusal};
+use causet::core::roles::{Assignments, KeyHome, KeyRoles, RegionSettings};
 use causet::core::wire::relay::{QueueReport, RelayFrame, Takeover, WaiterMessage};
+use causet::messages::lifecycle::RegionsConfigured;
 use causet::messages::site::{BeginServing, Resume, SiteEvent, TakeOver};
 
 use super::rig::{Rig, homes, zone};
@@ -76,6 +78,37 @@ fn a_home_reports_that_it_stands_in_until_the_last_command_of_a_take_over_has_en
         drop(command);
         pass(1).await;
         assert_eq!(standing_in(), [].into());
+    });
+}
+
+#[test]
+fn a_queue_that_moves_here_waits_for_its_former_site_and_ends_the_old_routes() {
+    in_virtual_time(async {
+        let (mut rig, old_roles) = without_west().await;
+        let term = rig.await_term().await;
+        rig.site.tell(BeginServing { term });
+        let mut settings = RegionSettings::default();
+        let queues = [(zone("east"), "redis/3/".to_owned())];
+        settings.roles.assignments = Assignments::default().with_queues(queues);
+        let mut west = rig.open("west");
+        west.report(|it| it.queues = old_roles).await;
+        rig.site.tell(RegionsConfigured(settings));
+        pass(1).await;
+
+        let place = |keys| rig.view.get().homes.place(keys, true, rig.clock.now());
+        let key = Key::new("redis/3/jobs").unwrap();
+        let queue = rig.view.get().homes.roles.home_of([&key]);
+        assert_eq!(place(KeyHome::Assigned(0)), Place::OutOfReach);
+        assert_eq!(place(queue), Place::Disputed(address(2)));
+        drop(west);
+        pass(1_000).await;
+        assert_eq!(place(queue), Place::OutOfReach);
+
+        let mut west = rig.open("west");
+        west.report(|it| it.home_term = Some(1)).await;
+        pass(1).await;
+        assert!(!rig.view.get().homes.is_out_of_reach(queue, rig.clock.now()));
+        assert_eq!(rig.view.get().homes.key_moves, 1);
     });
 }
 

@@ -10,13 +10,14 @@ use causet::budget::ResponseBudget;
 use causet::core::clock::Clock;
 use causet::core::id::Zone;
 use causet::core::redis::election::{Election, Surroundings, Timing};
+use causet::core::redis::home::SiteNotes;
 use causet::core::redis::home::{Homes, Place, Scope};
 use causet::core::replica::ReplicaHealth;
 use causet::core::roles::KeyHome;
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
 use causet::core::wire::election::{ElectionMessage, Voter};
-use causet::core::wire::relay::{Condition, RelayFrame, SiteMember, SiteReport, Takeovers};
+use causet::core::wire::relay::{Condition, RelayFrame, SiteMember, SiteReport};
 use causet::messages::causality::{AwaitWrites, ReadHealth};
 use causet::messages::peers::RelayOpened;
 use causet::messages::shared_value::SharedValue;
@@ -134,7 +135,7 @@ impl Rig {
                 },
             },
             disk: None,
-            takeovers: Takeovers::new(),
+            site_notes: SiteNotes::default(),
             clock,
             seed: 0,
             scopes: &[Scope::Site],

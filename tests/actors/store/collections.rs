@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use causet::core::gate::ClientOutcome;
 use causet::core::request::{Answer, Change, ClientWrite, Edit, KeyOutcome, KeyQuery, RedisType};
+use causet::core::write::cell::CellName;
 use causet::core::write::{Content, Value};
 use causet::messages::causality::ClientReply;
 use causet::messages::store::ReadKey;
@@ -53,7 +54,7 @@ fn the_store_answers_a_short_query_and_leaves_a_long_one_to_its_caller() {
 }
 
 #[test]
-fn a_removal_becomes_nothing_or_a_patch_or_a_delete() {
+fn a_removal_becomes_nothing_or_a_patch_or_the_end_of_the_version() {
     in_virtual_time(async {
         let store = with_set(2).await;
         let check = async |labels: [&str; 2]| {
@@ -76,7 +77,8 @@ fn a_removal_becomes_nothing_or_a_patch_or_a_delete() {
         let all = check(["0", "1"]).await.unwrap();
         assert_eq!(
             (all.outcome, all.chosen),
-            (Some(KeyOutcome::Edited(2)), Some(Change::Delete))
+            (Some(KeyOutcome::Edited(2)), None)
         );
+        assert_eq!(all.patch.ended, [CellName::Rewrite(put("k", 1).id())]);
     });
 }

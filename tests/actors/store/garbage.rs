@@ -1,7 +1,9 @@
 //! Tests how the store expires values, discards tombstones, and drops slots after their new owners
 //! have copied them.
 
+use causet::core::roles::{Assignments, RegionSettings};
 use causet::core::store::DeleteRetention;
+use causet::messages::lifecycle::RegionsConfigured;
 use causet::messages::store::{CollectGarbage, ReleaseSlots};
 
 use super::Outcome::{Absent, Found};
@@ -176,5 +178,28 @@ fn only_the_slots_of_the_active_map_count_against_the_limit() {
         store.actor.tell(collect_upto(0));
         assert_eq!(store.store_full_reports().await, [true]);
         assert_eq!(store.metrics.store_full.get(), 1);
+    });
+}
+
+#[test]
+fn the_deletes_in_a_newly_configured_queue_are_dropped_before_older_ones() {
+    in_virtual_time(async {
+        let store = Fixture::start(Setup {
+            tombstones_max: 8,
+            ..Setup::default()
+        });
+        let mut settings = RegionSettings::default();
+        settings.roles.assignments =
+            Assignments::new([("east".parse().unwrap(), "job".to_owned())]);
+        store.actor.tell(RegionsConfigured(settings));
+        store.apply([delete("login", 2)]);
+        store.apply((3..20).map(|it| delete(&format!("job{it}"), it)));
+        store.actor.tell(CollectGarbage {
+            delete_retention: DeleteRetention::MemberAway,
+            ..collect_upto(30)
+        });
+        pass(1_000).await;
+        assert_eq!(store.read("job3").await, Absent(None));
+        assert_eq!(store.read("login").await, Absent(Some(2)));
     });
 }

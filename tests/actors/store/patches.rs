@@ -2,6 +2,7 @@
 
 use causet::core::gate::{ClientOutcome, ClientResponse};
 use causet::core::request::{ClientWrite, KeyOutcome};
+use causet::core::write::element::ElementKind;
 use causet::core::write::patch::{Patch, PatchError};
 use causet::core::write::plan::PatchPlan;
 use causet::core::write::{Content, Value};
@@ -65,13 +66,19 @@ impl Fixture {
 }
 
 #[test]
-fn the_contributors_of_a_key_are_the_writers_of_its_counts() {
+fn the_contributors_of_a_key_are_the_writers_of_its_elements() {
     in_virtual_time(async {
         let store = Fixture::new();
         store.increment(1).await;
-        store.apply([put("plain", 2)]);
+        let push = Patch::Elements(ElementKind::List, vec![("a".into(), Value::new("1"))]);
+        let changes = PatchPlan::default().changes(Some(&push), put("list", 3).id());
+        store.apply([
+            put("plain", 2),
+            write_by(1, "list", 3, Content::Patch(changes)),
+        ]);
         for (name, expected) in [
-            ("k", vec![member(1)]),
+            ("list", vec![member(1)]),
+            ("k", vec![]),
             ("plain", vec![]),
             ("absent", vec![]),
         ] {

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use causet::core::membership::cluster::ClusterState;
 use causet::core::membership::view::MemberNotes;
+use causet::core::redis::home::SiteNotes;
 use causet::core::replica::durability::persistence::DiskRoom;
 use causet::core::replica::{DroppedTombstones, LossReports, MergeMarks, ReplicaCheckpoint};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{DeleteRetention, LogUsage, SegmentUsage, StoreReplay};
-use causet::core::wire::relay::Takeovers;
 use causet::core::wire::{PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
 use causet::messages::causality::{ClientReply, DismissLosses};
@@ -56,8 +56,8 @@ impl Disk for FakeDisk {
 
     fn store_notes(&self, _: MemberNotes) {}
 
-    fn store_takeovers(&self, _: Takeovers) -> LocalBoxFuture<'static, ()> {
-        unreachable!("`Store` stores no take-over")
+    fn store_site_notes(&self, _: SiteNotes) -> LocalBoxFuture<'static, ()> {
+        unreachable!("`Store` stores no notes on its site")
     }
 
     fn is_full(&self) -> bool {

@@ -40,7 +40,7 @@ fn the_own_report_is_announced_at_the_start_and_on_each_change() {
 #[test]
 fn a_member_that_only_a_peer_hears_stays_in_the_view_but_is_marked_unreachable() {
     in_virtual_time(async {
-        let view = Fixture::of(3).await;
+        let view = Fixture::settled(3).await;
         view.changes.take();
         let peer = address(3);
         let report = liveness(&[1, 2], &[]);

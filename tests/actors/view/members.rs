@@ -45,7 +45,7 @@ fn a_configured_member_that_never_responds_leaves_the_view_after_the_grace_perio
 #[test]
 fn peers_that_are_heard_stay_in_the_view() {
     in_virtual_time(async {
-        let view = Fixture::of(3).await;
+        let view = Fixture::settled(3).await;
         view.changes.take();
         pass(2 * CONFIG.grace_ms).await;
         assert!(view.changes.borrow().is_empty());
@@ -56,7 +56,7 @@ fn peers_that_are_heard_stay_in_the_view() {
 #[test]
 fn a_crashed_peer_is_reported_once_within_5_s_and_keeps_its_link() {
     in_virtual_time(async {
-        let view = Fixture::of(3).await;
+        let view = Fixture::settled(3).await;
         let changes_before = view.changes.borrow().len();
         view.crash(3).await;
         pass(20_000).await;

@@ -7,9 +7,11 @@ use causet::core::id::Zone;
 use causet::core::membership::liveness::{Contact, LinkStatus, LivenessReport};
 use causet::core::membership::regions::RegionReport;
 use causet::core::membership::view::{MemberNotes, ROUND_MS};
+use causet::core::redis::home::SiteNotes;
+use causet::core::roles::RegionSettings;
 use causet::core::wire::link::VersionRange;
-use causet::core::wire::relay::Takeovers;
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
+use causet::messages::lifecycle::RegionsConfigured;
 use causet::messages::peers::LivenessReported;
 use futures::future::LocalBoxFuture;
 
@@ -34,8 +36,8 @@ impl Disk for NotesDisk {
         self.0.replace(notes);
     }
 
-    fn store_takeovers(&self, _: Takeovers) -> LocalBoxFuture<'static, ()> {
-        unreachable!("`View` stores no take-over")
+    fn store_site_notes(&self, _: SiteNotes) -> LocalBoxFuture<'static, ()> {
+        unreachable!("`View` stores no notes on its site")
     }
 
     fn is_full(&self) -> bool {
@@ -104,6 +106,7 @@ impl Fixture {
         let expected = VersionRange { oldest, latest: 14 };
         assert_eq!(*self.offered_versions.get(), expected);
         assert_eq!(self.metrics.upgrade_finished.get(), i64::from(has_passed));
+        assert_eq!(self.membership().is_upgraded, has_passed);
         has_passed
     }
 }
@@ -127,6 +130,20 @@ fn a_members_own_report_overrides_the_table_and_a_peers_word() {
         view.report_regions(4, RegionReport::of(region("south")))
             .await;
         assert_eq!(view.regions(), ["west", "-", "south"]);
+    });
+}
+
+#[test]
+fn a_changed_table_names_the_regions_of_members_and_adds_no_member() {
+    in_virtual_time(async {
+        let view = Fixture::of(4).await;
+        view.actor.tell(RegionsConfigured(RegionSettings {
+            members: [3, 9].map(|it| (address(it), region("west"))).into(),
+            ..RegionSettings::default()
+        }));
+        pass(ROUND_MS).await;
+        assert_eq!(view.regions(), ["?", "west", "?"]);
+        assert_eq!(view.membership().cluster.members().count(), 4);
     });
 }
 

@@ -268,3 +268,29 @@ fn scripts_from_other_origins_are_refused() {
         }
     }
 }
+
+#[test]
+fn a_web_page_of_another_origin_cannot_write_unless_its_origin_is_allowed() {
+    let allowed = "https://app.example";
+    let replica = Replica::builder()
+        .settings(&[("allowed-origins", allowed)])
+        .start();
+    let post = |key: &str, headers: &[(&str, &str)]| {
+        let body = format!(r#"{{"writes":[{{"key":"{key}","value":1}}]}}"#);
+        let request = Request::new("POST", "/batch/write").body(body);
+        let request = request.header("Content-Type", "text/plain");
+        let request = (headers.iter()).fold(request, |it, (name, text)| it.header(name, text));
+        replica.request(&request)
+    };
+    for origin in ["https://other.example", "null"] {
+        post("forged", &[("Origin", origin)]).expect_error(403, "Origin is not allowed");
+    }
+    replica.fetch("/kvs/forged").expect_status(404);
+    let behind_proxy = [
+        ("Origin", "https://db.example"),
+        ("Sec-Fetch-Site", "same-origin"),
+    ];
+    for headers in [&[][..], &[("Origin", allowed)], &behind_proxy] {
+        post("k", headers).expect_status(200);
+    }
+}

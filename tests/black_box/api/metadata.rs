@@ -435,14 +435,7 @@ fn misspelling_warnings(replica: &Replica) -> Vec<String> {
 
 #[test]
 fn a_misspelled_metadata_member_is_logged_once_a_minute() {
-    for name in [
-        "casual-metadata",
-        "causal_metadata",
-        "causalMetadata",
-        "Causal-Metadata",
-        "causal-metdata",
-        "caussal-metadata",
-    ] {
+    for name in ["casual-metadata", "causal-metdata", "caussal-metadata"] {
         let replica = Replica::start();
         let body = format!(r#"{{"value":1,"id":7,"{name}":{{"stamp":1}}}}"#);
         for status in [201, 200] {
@@ -458,21 +451,12 @@ fn a_misspelled_metadata_member_is_logged_once_a_minute() {
 }
 
 #[test]
-fn the_response_warns_of_each_misspelled_member_and_still_ignores_it() {
+fn the_response_warns_of_a_typo_and_still_ignores_its_member() {
     let replica = Replica::start();
     for (method, path, name, right, status) in [
-        ("GET", "/kvs/k", "causal_metadata", "causal-metadata", 404),
-        ("PUT", "/kvs/k", "causalMetadata", "causal-metadata", 201),
-        ("PUT", "/kvs/k", "ifUnchanged", "if-unchanged", 200),
-        ("PUT", "/kvs/k", "TTL", "ttl", 200),
-        ("GET", "/kvs", "causalMetadata", "causal-metadata", 200),
-        (
-            "DELETE",
-            "/kvs/k",
-            "causal_metadata",
-            "causal-metadata",
-            200,
-        ),
+        ("GET", "/kvs/k", "casual-metadata", "causal-metadata", 404),
+        ("PUT", "/kvs/k", "if-unchaged", "if-unchanged", 201),
+        ("GET", "/kvs", "casual-metadata", "causal-metadata", 200),
     ] {
         let request = |name: &str| {
             Request::new(method, path).json(&serde_json::json!({"value": 1, name: "junk"}))
@@ -485,6 +469,47 @@ fn the_response_warns_of_each_misspelled_member_and_still_ignores_it() {
             None
         );
     }
+}
+
+#[test]
+fn a_variant_of_a_member_or_a_member_of_another_write_is_refused_and_changes_nothing() {
+    let replica = Replica::start();
+    let written = replica.create("k", "0");
+    let padding: String = (0..20).flat_map(|it| [format!(r#""x{it}":0,"#)]).collect();
+    for (method, path, members, named) in [
+        (
+            "GET",
+            "/kvs/k",
+            r#""causal_metadata":{}"#,
+            "causal-metadata",
+        ),
+        ("GET", "/kvs", r#""causalMetadata":{}"#, "causal-metadata"),
+        (
+            "PUT",
+            "/kvs/k",
+            r#""value":1,"if_unchanged":null"#,
+            "if-unchanged",
+        ),
+        ("PUT", "/kvs/k", r#""value":1,"TTL":5"#, "ttl"),
+        ("PUT", "/kvs/k", r#""value":1,"expire":5"#, "expire"),
+        ("DELETE", "/kvs/k", r#""remove":["a"]"#, "remove"),
+        ("DELETE", "/kvs/k", r#""Force":true"#, "force"),
+        (
+            "DELETE",
+            "/view",
+            r#""socket-address":"192.0.2.1:1","Forget":true"#,
+            "forget",
+        ),
+    ] {
+        let request = Request::new(method, path).body(format!("{{{padding}{members}}}"));
+        let response = replica.request(&request);
+        let response = response.expect_error(400, "Member is misspelled or misplaced");
+        assert!(response.text().contains(named), "{}", response.text());
+    }
+    assert_eq!(replica.get("k", &written).json()["value"], 0);
+    let harmless = r#"{"value":1,"ttl":5,"TTL":6,"expire":null,"id":7}"#;
+    let put = Request::new("PUT", "/kvs/k").body(harmless);
+    replica.request(&put).expect_status(200);
 }
 
 #[test]

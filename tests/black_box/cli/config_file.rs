@@ -3,7 +3,9 @@
 use std::fs;
 
 use crate::support::files::{path_in, temp_dir};
-use crate::support::{Endpoint, Finished, Process, causet, http, ports, run};
+use crate::support::{
+    Endpoint, Finished, Process, Replica, ReplicaBuilder, causet, http, ports, run,
+};
 
 const FILE: &str = r#"cluster-name = "prod"
 data-dir = "data"
@@ -96,19 +98,19 @@ fn a_flag_overrides_a_variable_which_overrides_the_file() {
 }
 
 #[test]
-fn a_setting_that_contradicts_the_regions_causes_a_warning() {
-    let site = [EAST_1, ("CAUSET_REDIS_SITE", "west")];
-    let expected =
-        r#"warning: CAUSET_REDIS_SITE is "west", but [regions] puts this node into east"#;
-    assert_has(&check(FILE, &[], &site).expect_code(0).stdout, &[expected]);
+fn a_region_that_contradicts_the_table_is_refused_and_an_unusual_setting_causes_a_warning() {
+    for name in ["CAUSET_REDIS_SITE", "CAUSET_ZONE"] {
+        let expected = format!(r#"{name} is "west", but [regions] puts this node into east"#);
+        let output = check(FILE, &[], &[EAST_1, (name, "west")]);
+        assert_has(&output.expect_code(2).stderr, &[&expected]);
+    }
     let west = [("SOCKET_ADDRESS", "192.0.2.7:8090")];
     for (right, wrong, expected) in [
         ("invalid:9000", "invalid:6379", "with the Redis port"),
         ("\"cache\"", "\"queue:east\"", "and west has none"),
-        ("queue:east", "queue:eats", "which [regions] does not list"),
         (
             "data-dir = \"data\"",
-            "listen = \"127.0.0.1\"",
+            "data-dir = \"none\"\nlisten = \"127.0.0.1\"",
             "listens only at",
         ),
     ] {
@@ -219,7 +221,7 @@ fn a_mistake_in_the_file_is_an_error_with_its_line() {
     }
     let unknown = check(FILE.replace("queue:east", "queue:eats"), &[], &[EAST_1]);
     assert_has(
-        &unknown.expect_code(0).stdout,
+        &unknown.expect_code(2).stderr,
         &["eats, which [regions] does not list"],
     );
 }
@@ -284,12 +286,29 @@ fn a_node_runs_from_its_file_and_the_commands_take_the_same_credentials() {
     assert_has(&plain.expect_code(2).stderr, &["write https://"]);
     let absent = run(causet_in_dir(&client("view").replace("keys", "absent")));
     assert_has(&absent.expect_code(2).stderr, &["absent is no directory"]);
-    let token = run(causet_in_dir(
-        "token add shop --read a/,b/ --credentials keys",
-    ));
-    assert_has(&token.expect_code(0).stderr, &["is taken for one prefix"]);
+    let add = |prefix| format!("token add shop --read {prefix} --credentials keys");
+    let refusal = run(causet_in_dir(&add("a/,b/"))).expect_code(2);
+    assert_has(&refusal.stderr, &["several prefixes"]);
+    run(causet_in_dir(&add("a/"))).expect_code(0);
     assert_has(
         &fs::read_to_string(dir.path().join("keys/tokens")).unwrap(),
         &["shop"],
     );
+}
+
+#[test]
+fn each_region_of_the_table_gets_every_shard_however_the_addresses_sort() {
+    let dir = temp_dir();
+    let mut nodes = [(); 4].map(|()| Replica::builder());
+    nodes.sort_by_key(ReplicaBuilder::address);
+    let [a, b, c, d] = nodes.each_ref().map(ReplicaBuilder::address);
+    let path = path_in(&dir, "causet.toml");
+    let regions = format!("east = ['{a}', '{c}']\nwest = ['{b}', '{d}']");
+    fs::write(&path, format!("shard-count = 2\n[regions]\n{regions}")).unwrap();
+    let nodes = nodes.map(|it| it.settings(&[("config", &path)]).spawn());
+    let shards = nodes.each_ref().map(|node| {
+        node.await_ready();
+        node.fetch("/shard/node-shard-id").json()["node-shard-id"].clone()
+    });
+    assert_eq!(shards, ["s0", "s0", "s1", "s1"]);
 }

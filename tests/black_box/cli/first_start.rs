@@ -76,7 +76,7 @@ fn a_local_cluster_refuses_more_sites_than_nodes_and_a_bad_size() {
 
 #[test]
 fn a_prefix_that_matches_no_redis_key_gets_a_warning() {
-    let settings = [("redis-global", "redis/0:lock:"), ("evict", "cache:")];
+    let settings = [("evict", "cache:")];
     let mut node = redis::site_node("east", &settings).start();
     node.stop();
     for (flag, prefix) in settings {

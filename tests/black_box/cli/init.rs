@@ -82,3 +82,15 @@ fn a_mistake_in_the_regions_is_named_and_writes_nothing() {
     }
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }
+
+#[test]
+fn each_cluster_gets_a_name_of_its_own() {
+    let [first, second] = [(); 2].map(|()| {
+        let dir = temp_dir();
+        run_in(&dir, TWO_REGIONS).expect_code(0);
+        let file = fs::read_to_string(dir.path().join("causet.toml")).unwrap();
+        let name = file.lines().find(|it| it.starts_with("cluster-name"));
+        name.unwrap().to_owned()
+    });
+    assert_ne!(first, second);
+}

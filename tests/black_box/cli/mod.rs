@@ -1,6 +1,7 @@
 //! The `causet` command as an operator uses it: processes, exit codes and output.
 
 mod bench;
+mod changes;
 mod chunked;
 mod cluster;
 mod config_file;
@@ -26,6 +27,7 @@ mod removed;
 mod replica;
 mod scripted_node;
 mod settings;
+mod starting;
 mod status;
 mod status_at_distance;
 mod usage;

@@ -13,6 +13,9 @@ const READY: &str = include_str!("../../fixtures/protocol-13/inspect-ready.json"
 const NOT_READY: &str = include_str!("../../fixtures/protocol-13/inspect-not-ready.json");
 const REPORTS: &str = include_str!("../../fixtures/protocol-13/status-reports.json");
 
+/// A flag that nodes do not send. A released node takes its absence for false.
+const RETIRED: &str = "has-keyspace-subscription";
+
 /// Parses a fixture, with `names` in place of the addresses of the two nodes that sent it.
 fn load(fixture: &str, names: &[String]) -> Value {
     let parts = fixture.split("127.0.0.1:18591");
@@ -37,7 +40,7 @@ fn assert_extends(sent: &Value, released: &Value, path: &str) {
             // The names of writers differ from run to run.
             let mut entries = sent.as_object().unwrap().values();
             assert!(entries.all(Value::is_u64), "{path}: {sent}");
-        } else {
+        } else if name != RETIRED {
             assert_extends(sent.get(name).expect(&path), member, &path);
         }
     }

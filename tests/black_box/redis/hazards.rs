@@ -38,41 +38,20 @@ fn collect(cluster: &Cluster, database: u8, writes: &[&str], collection: &[&str]
 }
 
 #[test]
-fn collecting_the_counts_or_elements_of_another_site_causes_a_warning_with_the_key() {
-    let push = "RPUSH k a b c d";
-    let script = "EVAL redis.call('RENAME',KEYS[1],KEYS[2]) 2 k old";
-    let cases: [(&str, &[&str], &str); 8] = [
-        ("INCR k", &["RENAME k old"], "RENAME"),
-        ("HINCRBY k page 1", &["RENAMENX k old"], "RENAME"),
-        ("ZINCRBY k 1 page", &[script], "RENAME"),
-        (push, &["RENAME k old"], "RENAME"),
-        (
-            push,
-            &["LRANGE k 0 1", "MULTI", "LTRIM k 2 -1", "EXEC"],
-            "LTRIM",
-        ),
-        (
-            push,
-            &["LRANGE k 0 99", "MULTI", "LTRIM k 8 -1", "EXEC"],
-            "LTRIM",
-        ),
-        (
-            push,
-            &["MULTI", "LRANGE k 0 99", "LTRIM k 100 -1", "EXEC"],
-            "LTRIM",
-        ),
-        (
-            push,
-            &["LRANGE k -2 -1", "MULTI", "LTRIM k 0 -3", "EXEC"],
-            "LTRIM",
-        ),
+fn trimming_a_batch_with_elements_of_another_site_causes_a_warning_without_the_key() {
+    let cases: [&[&str]; 4] = [
+        &["LRANGE k 0 1", "MULTI", "LTRIM k 2 -1", "EXEC"],
+        &["LRANGE k 0 99", "MULTI", "LTRIM k 8 -1", "EXEC"],
+        &["MULTI", "LRANGE k 0 99", "LTRIM k 100 -1", "EXEC"],
+        &["LRANGE k -2 -1", "MULTI", "LTRIM k 0 -3", "EXEC"],
     ];
-    for (write, collection, command) in cases {
+    for collection in cases {
         let cluster = two_sites();
-        let hazards = collect(&cluster, 0, &[write], collection);
-        assert!(hazards.contains(command), "{collection:?}");
+        let hazards = collect(&cluster, 0, &["RPUSH k a b c d"], collection);
+        assert!(hazards.contains("LTRIM"), "{collection:?}");
+        assert!(!hazards.contains("redis/0/k"), "{hazards}");
         await_warnings(&cluster[1], |it| {
-            it.contains(command) && it.contains("redis/0/k")
+            it.contains("LTRIM") && it.contains("database 0")
         });
     }
 }
@@ -113,24 +92,6 @@ fn sessions_counters_windows_feeds_and_keys_with_one_home_cause_no_warning() {
             "",
             "{collection:?}"
         );
-    }
-}
-
-#[test]
-fn the_status_warns_while_a_client_subscribes_to_keyspace_notifications() {
-    let node = redis::site(1, &[]);
-    let mut other = Client::of(&node[0]);
-    other.call("PSUBSCRIBE __keys *");
-    for command in [
-        "PSUBSCRIBE __keyspace@0__:*",
-        "PSUBSCRIBE __key*__:*",
-        "SUBSCRIBE __keyevent@0__:expired",
-    ] {
-        let mut client = Client::of(&node[0]);
-        client.call(command);
-        await_warnings(&node[0], |it| it.contains("keyspace notifications"));
-        drop(client);
-        await_warnings(&node[0], |it| it == "[]");
     }
 }
 

@@ -115,7 +115,7 @@ mod long {
         let mut oracle = Oracle(redis);
         let mut cases = cases::generate(
             number_from("CAUSET_REDIS_SEED", 0),
-            number_from("CAUSET_REDIS_CASES", 1_800),
+            number_from("CAUSET_REDIS_CASES", 2_400),
         );
         run_in_a_cut(&mut cases);
         let mut counts = BTreeMap::<_, usize>::new();

@@ -384,7 +384,10 @@ fn keys_that_cannot_be_copied_are_named_and_the_others_arrive() {
         .cli(&["import", &format!("{}/17", it.server.url()), "--into", "3"])
         .expect_code(0);
     it.new.select(3).expect("KEYS *", "[high]");
-    let export = it.node.cli(&["export", "--format", "redis"]);
+    let export = it.node.cli(&["export", "--format", "redis"]).expect_code(1);
+    assert_has(&export.stderr, &["1 key", "--allow-incomplete"]);
+    let export = ["export", "--format", "redis", "--allow-incomplete"];
+    let export = it.node.cli(&export).expect_code(0);
     assert_has(&export.stderr, &["will not find 1 key"]);
 }
 

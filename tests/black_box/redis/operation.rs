@@ -30,7 +30,7 @@ fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
 
     let status = node.cli(&["status"]).expect_code(0).stdout;
     assert!(
-        status.contains("(CONFIG, DUMP, FCALL, ") && status.contains("REDIS"),
+        status.contains("(CONFIG SET, DUMP, FCALL, ") && status.contains("REDIS"),
         "{status}"
     );
     assert!(
@@ -87,16 +87,12 @@ fn bad_settings_name_their_cause_and_a_blank_port_is_off() {
 }
 
 #[test]
-fn a_prefix_without_its_slash_or_without_a_port_gets_a_warning() {
+fn a_prefix_without_a_port_gets_a_warning() {
     let mut node = Replica::builder()
-        .settings(&[("evict", "redis/1"), ("redis-global", "redis/1/")])
+        .settings(&[("redis-global", "redis/1/")])
         .start();
     node.stop();
     let log = node.log();
-    assert!(
-        log.contains("--evict redis/1 also covers the databases 10 to 15"),
-        "{log}"
-    );
     assert!(!log.contains("--redis-global redis/1"), "{log}");
     assert!(
         log.contains("--redis-global has no effect without --redis-port"),

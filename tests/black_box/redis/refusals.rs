@@ -21,16 +21,16 @@ fn the_status_names_the_calls_that_were_refused_within_a_script() {
     let [_, relaying] = home_first(&cluster).map(|it| &cluster[it]);
     let mut client = Client::of(relaying);
     for (source, code, listed) in [
-        ("redis.pcall('JSON.GET', 'k')", None, "unknown"),
+        ("redis.pcall('JSON.GET', 'k')", None, "JSON.GET"),
         (
             "redis.call('SET', 'k', 1) redis.pcall('PFADD', 'h', 'a')",
             Some("INDOUBT"),
-            "EVAL, PFADD and unknown",
+            "EVAL, JSON.GET and PFADD",
         ),
         (
             "redis.pcall('OBJECT', 'IDLETIME', 'k')",
             Some("UNSUPPORTED"),
-            "EVAL, OBJECT, PFADD and unknown",
+            "EVAL, JSON.GET, OBJECT and PFADD",
         ),
     ] {
         assert_eq!(client.eval(source, "0").code(), code, "{source}");
@@ -57,9 +57,9 @@ fn the_status_names_a_probe_only_if_it_has_spoiled_a_transaction() {
         ("OBJECT ENCODING k", "-UNSUPPORTED"),
         ("EXEC", "-EXECABORT"),
     ]);
-    await_refused(&node, "OBJECT and PUBSUB");
+    await_refused(&node, "OBJECT and PUBSUB SHARDNUMSUB");
     Client::of(&node).pipeline(["MULTI", "CLIENT NO-EVICT ON", "EXEC"]);
-    await_refused(&node, "CLIENT, OBJECT and PUBSUB");
+    await_refused(&node, "CLIENT NO-EVICT, OBJECT and PUBSUB SHARDNUMSUB");
 }
 
 /// A unit test keeps the manual's list equal to the table.

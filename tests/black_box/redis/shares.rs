@@ -41,7 +41,7 @@ fn the_four_increments_add_up_after_a_cut_and_http_shows_the_sums() {
 }
 
 #[test]
-fn a_reset_ends_the_shares_that_it_has_seen_and_a_logout_ends_all() {
+fn a_reset_removes_the_increments_that_it_has_seen_and_a_logout_all() {
     Story::in_database(0)
         .west("HINCRBY h seen 1; ZINCRBY z 1 a")
         .east("HSET session user ann")
@@ -49,12 +49,13 @@ fn a_reset_ends_the_shares_that_it_has_seen_and_a_logout_ends_all() {
         .east("HSET h seen 100 unseen 100; ZREM z a; DEL session")
         .west("HINCRBY h seen 1; HINCRBY h unseen 1; ZINCRBY z 1 a; HINCRBY session lock 1")
         .heal()
-        .expect("HGETALL h", "[seen 100 unseen 101]")
-        .expect("EXISTS z session", "0");
+        .expect("HGETALL h", "[seen 101 unseen 101]")
+        .expect("ZSCORE z a", "1")
+        .expect("EXISTS session", "0");
 }
 
 #[test]
-fn a_script_that_has_read_the_values_rewrites_the_field() {
+fn a_script_that_has_read_the_values_rewrites_the_field_for_a_refund() {
     let scripts = "EVAL redis.call('HINCRBY',KEYS[1],'f',-redis.call('HGET',KEYS[1],'g')) 1 read; \
     EVAL redis.call('HINCRBY',KEYS[1],'f',redis.call('EXISTS',KEYS[1])) 1 blind";
     Story::at(two_sites(), 0)
@@ -65,6 +66,20 @@ fn a_script_that_has_read_the_values_rewrites_the_field() {
         .heal()
         .expect("HGET read f", "7")
         .expect("HGET blind f", "12");
+}
+
+#[test]
+fn a_script_that_checks_a_quota_adds_to_it_in_both_sites() {
+    let scripts = "EVAL redis.call('HGET',KEYS[1],'f')redis.call('HINCRBY',KEYS[1],'f',1) 1 h; \
+    EVAL redis.call('ZSCORE',KEYS[1],'a')redis.call('ZINCRBY',KEYS[1],0.5,'a') 1 z";
+    Story::at(two_sites(), 0)
+        .east("HSET h f 5; ZADD z 5 a")
+        .cut()
+        .east(scripts)
+        .west(scripts)
+        .heal()
+        .expect("HGET h f", "7")
+        .expect("ZSCORE z a", "6");
 }
 
 #[test]

@@ -85,6 +85,56 @@ fn a_logout_holds_against_set_and_then_expire() {
 }
 
 #[test]
+fn a_logout_holds_against_mset_and_against_a_rename_onto_the_session() {
+    Story::in_database(0)
+        .east("SETEX a 1000 ada; SETEX b 1000 ada")
+        .cut()
+        .east("DEL a b")
+        .west("MSET a cart other 1; EXPIRE a 1000; SETEX draft 1000 cart; RENAME draft b")
+        .heal()
+        .expect("MGET a b other", "[nil nil 1]");
+}
+
+#[test]
+fn a_logout_holds_against_a_new_integer_and_against_the_rename_of_a_hash() {
+    Story::in_database(0)
+        .east("SETEX a 1000 ada; SETEX b 1000 1; SETEX c 1000 1; HSET h user ada; EXPIRE h 1000")
+        .cut()
+        .east("DEL a b c h")
+        .west("SETEX a 1000 2; SETEX b 1000 2; MSET c 2; EXPIRE c 1000")
+        .west("HSET draft user ada cart 1; EXPIRE draft 1000; RENAME draft h")
+        .heal()
+        .expect("EXISTS a b c h", "0");
+}
+
+#[test]
+fn a_logout_holds_against_several_sets_before_the_expire() {
+    Story::in_database(0)
+        .east("SETEX a 1000 ada")
+        .cut()
+        .east("DEL a")
+        .west("MSET a cart; SET a order; SET draft paid; RENAME draft a; EXPIRE a 1000")
+        .heal()
+        .expect("EXISTS a", "0");
+}
+
+#[test]
+fn a_saved_integer_counts_in_both_sites_and_a_renamed_hash_replaces_all_fields() {
+    Story::in_database(0)
+        .east("SETEX n 1000 ada; SETEX n 1000 10; HSET h old 1 kept 1; EXPIRE h 1000")
+        .cut()
+        .east("INCR n; HSET draft kept 2 new 2; EXPIRE draft 2000; RENAME draft h")
+        .west("INCRBY n 100")
+        .heal()
+        .expect("GET n", "111")
+        .expect("HGETALL h", "[kept 2 new 2]")
+        .expect_ttl("h", 2_000)
+        .west("SETEX n 1000 5")
+        .settle()
+        .expect("GET n", "5");
+}
+
+#[test]
 fn a_logout_holds_against_the_save_of_an_imported_or_renamed_session() {
     let mut story = Story::in_database(0);
     import(&story, "SET text ada; EXPIRE text 1000; SETEX box 1000 ada");
@@ -120,15 +170,14 @@ fn the_latest_write_of_lasting_data_wins_also_with_the_old_bytes() {
 }
 
 #[test]
-fn mset_rename_and_a_set_over_another_type_replace_the_key() {
+fn a_set_over_another_type_replaces_the_key() {
     Story::in_database(0)
-        .east("SETEX a 1000 x; SETEX b 1000 x; HSET hash f 1; SADD set m; INCR n")
+        .east("HSET hash f 1; SADD set m; INCR n")
         .cut()
-        .east("DEL a b hash; SADD set other; INCR n")
-        .west("MSET a new; SETEX from 1000 new; RENAME from b")
+        .east("DEL hash; SADD set other; INCR n")
         .west("SETEX hash 1000 new; SETEX set 1000 new; SETEX n 1000 new")
         .heal()
-        .expect("MGET a b hash set n", "[new new new new new]")
+        .expect("MGET hash set n", "[new new new]")
         .east("PEXPIRE set 1; PEXPIRE n 1")
         .await_absence(WEST, "set n");
 }

@@ -188,7 +188,11 @@ fn files_work_as_flags_and_a_token_on_plain_http_gets_one_warning_beyond_loopbac
     let port = replica.address().port();
     for line in [&["list"][..], &["status"], &["view"], &["export"]] {
         // The unspecified address leads to this machine too, but is no loopback address.
-        for (node, warnings) in [("https://localhost", 0), ("127.0.0.1", 0), ("0.0.0.0", 1)] {
+        for (node, warnings) in [
+            ("https://localhost", 0),
+            ("127.0.0.1", 0),
+            ("http://0.0.0.0", 1),
+        ] {
             let mut command = causet(line);
             command.args([
                 "--node",
@@ -203,5 +207,16 @@ fn files_work_as_flags_and_a_token_on_plain_http_gets_one_warning_beyond_loopbac
             let count = output.stderr.matches("without encryption").count();
             assert_eq!(count, warnings, "{output:?}");
         }
+    }
+}
+
+#[test]
+fn a_token_goes_to_an_address_without_a_scheme_only_over_tls_beyond_loopback() {
+    let plain = Replica::start();
+    for line in KINDS {
+        let mut command = command(&plain, line);
+        command.env("CAUSET_NODE", format!("0.0.0.0:{}", plain.address().port()));
+        command.env("CAUSET_TOKEN", format!("causet_{}", "0".repeat(64)));
+        assert_fails(command, 1, "use http:// instead of https://");
     }
 }

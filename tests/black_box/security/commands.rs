@@ -170,7 +170,8 @@ fn a_member_that_denies_a_command_is_not_called_down() {
     let status = await_status(&newer, &cluster[0], 1, "CAUSET_TOKEN is unknown");
     assert_eq!(status.stdout.matches(" up ").count(), 4, "{status:?}");
 
-    fs::write(credentials.tokens_file(), "damaged\n").unwrap();
+    let lines = fs::read_to_string(credentials.tokens_file()).unwrap();
+    fs::write(credentials.tokens_file(), lines + "damaged\n").unwrap();
     await_status(token, &cluster[0], 1, "the tokens file of");
 }
 

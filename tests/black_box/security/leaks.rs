@@ -177,8 +177,13 @@ fn a_running_cluster_reveals_no_credential() {
     run_commands(&mut audit, &cluster[0], &credentials);
     refuse_a_stranger(&mut audit, &cluster[0]);
     reload_good_files(&mut audit, &cluster[0], &credentials);
+    let tokens = fs::read(credentials.tokens_file()).unwrap();
     reload_bad_files(&cluster[0], &credentials);
+    fs::write(credentials.tokens_file(), tokens).unwrap();
     for node in cluster.iter() {
+        until(TIMEOUT, "the token works again", || {
+            node.fetch("/metrics").status == 200
+        });
         audit.collect_arguments(node.pid());
         for target in ["/metrics", "/shard/status", "/internal/v1/digest", "/ready"] {
             audit.collect(node.fetch(target).expect_status(200).text());
@@ -286,7 +291,7 @@ fn reload_good_files(audit: &mut Audit, node: &Replica, credentials: &Credential
 
 /// The parsers are those of the start, whose test tries all contents. This step tries two.
 fn reload_bad_files(node: &Replica, credentials: &Credentials) {
-    let warnings = || node.log().matches("the last good version").count();
+    let warnings = || node.log().matches(" in use").count();
     for contents in bad_contents(credentials).iter().step_by(5) {
         let before = warnings();
         for path in files(credentials) {

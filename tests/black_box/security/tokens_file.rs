@@ -72,7 +72,7 @@ fn assert_fails(finished: &Finished, code: i32, cause: &str) {
 /// Guards against harm from trailing newlines, CRLF and a byte order mark, and against a bad file
 /// that drops the good one.
 #[test]
-fn a_stored_file_works_in_any_encoding_and_stays_in_use_after_a_bad_edit() {
+fn a_stored_file_works_in_any_encoding_and_its_valid_lines_count_after_a_bad_edit() {
     let file = TokensFile::with(format!("\u{feff}{}\r\n\r\n", STORED.replace('\n', "\r\n")));
     let builder = Replica::builder().settings(&[("tokens-file", &file.path)]);
     let replica = builder.start();
@@ -98,8 +98,16 @@ fn a_stored_file_works_in_any_encoding_and_stays_in_use_after_a_bad_edit() {
     );
     let warning = format!("{}, line 4: the line ends before", file.path);
     until(TIMEOUT, &warning, || replica.log().contains(&warning));
-    check_grants();
+    for (number, status) in [(1, 200), (2, 401), (3, 401)] {
+        http::await_status(holder(number), "/view", status);
+    }
 
+    let second = STORED.lines().nth(3).unwrap();
+    replace(&file.path, [b"# caf\xe9\n", second.as_bytes()].concat());
+    http::await_status(holder(1), "/view", 401);
+
+    replace(&file.path, STORED);
+    http::await_status(holder(1), "/view", 200);
     replace(&file.path, "");
     http::await_status(holder(1), "/view", 401);
     let utf16 = "\u{feff}".encode_utf16().chain(STORED.encode_utf16());
@@ -117,7 +125,10 @@ fn a_bad_file_is_refused_with_its_path_the_line_and_the_cause() {
     let hash = "0".repeat(64);
     for (line, cause) in [
         (stored_token(1), "the line contains a token in clear text"),
-        (root.to_owned(), "line 2 already has the name root"),
+        (
+            format!("root: admin sha256={hash}"),
+            "line 2 already has the name root",
+        ),
         (root.replace("root", "x"), "line 2 already has this hash"),
         (root[..60].to_owned(), "the hash is not 64"),
         (format!("x: all sha256={hash}"), "the grant at column 4"),
@@ -158,9 +169,15 @@ fn add_prints_only_the_token_and_creates_a_private_file_without_it() {
     let row = r#"app   read=" a \"b\" #é\\\r\n\u001b" write-all monitor"#;
     assert_eq!(file.run(&["list"]).stdout, format!("NAME  GRANTS\n{row}\n"));
 
-    for (name, prefix, note) in [("a", "a/*", "no wildcard"), ("b", "a%2f", "decoded key")] {
-        let added = file.run(&["add", name, "--write", prefix]).expect_code(0);
-        assert!(added.stderr.contains(note), "{}", added.stderr);
+    for (prefix, code, cause) in [
+        ("a/*", 2, "wildcard"),
+        ("a/,b/", 2, "several prefixes"),
+        ("redis/1", 2, "10 to 15"),
+        ("redis/0:lock:", 2, "matches no key"),
+        ("a%2f", 0, "decoded key"),
+    ] {
+        let added = file.run(&["add", "a", "--write", prefix]).expect_code(code);
+        assert!(added.stderr.contains(cause), "{}", added.stderr);
     }
 }
 

@@ -15,8 +15,8 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "core::crdt",
-        "sequence stored incarnations parts query collection list object set key_view counter \
-         string read plan garbage repair packed",
+        "sequence stored incarnations parts query removal collection list object set key_view \
+         counter string read plan garbage repair packed",
     ),
     (
         "core::store",

@@ -116,6 +116,12 @@ fn two_regions_share_each_global_key_and_queue_as_one_object() {
 }
 
 #[test]
+fn a_transaction_whose_first_write_finds_no_owner_fails_as_a_whole_at_its_home_too() {
+    let batch = run_all([LinearizablePlan::with_shared_keys(147_100_442)]);
+    assert_occur(&batch, &["RegionRestart: judged"]);
+}
+
+#[test]
 fn a_seed_replays_exactly() {
     let [first, second] = [(); 2].map(|()| LinearizablePlan::from_seed(1).run());
     assert_eq!(first.events, second.events);

@@ -9,11 +9,11 @@ use causet::core::clock::Clock;
 use causet::core::clock::range_state::RangeState;
 use causet::core::id::writer::Generation;
 use causet::core::membership::view::MemberNotes;
+use causet::core::redis::home::SiteNotes;
 use causet::core::replica::ReplicaCheckpoint;
 use causet::core::replica::durability::persistence::DiskRoom;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::store::{Store, StoreReplay};
-use causet::core::wire::relay::Takeovers;
 use causet::disk::{Disk, PersistBatch, PersistOutcome, RecoveredState};
 use futures::future::LocalBoxFuture;
 use rand::rngs::ChaCha8Rng;
@@ -42,7 +42,7 @@ struct DiskImage {
     collected: Clock,
     checkpoint: Option<ReplicaCheckpoint>,
     notes: MemberNotes,
-    takeovers: Takeovers,
+    site_notes: SiteNotes,
     generation: Generation,
     /// Saves that have completed but are not yet durable, oldest first.
     unsynced: VecDeque<PersistBatch>,
@@ -112,7 +112,7 @@ impl Machine {
             collected: Clock::default(),
             checkpoint: None,
             notes: MemberNotes::default(),
-            takeovers: Takeovers::new(),
+            site_notes: SiteNotes::default(),
             generation: Generation::UNKNOWN,
             unsynced: VecDeque::new(),
             in_flight: None,
@@ -143,7 +143,7 @@ impl Machine {
             generation: image.generation,
             checkpoint: image.checkpoint.clone(),
             notes: image.notes.clone(),
-            takeovers: image.takeovers.clone(),
+            site_notes: image.site_notes.clone(),
             versions,
         }
     }
@@ -177,7 +177,7 @@ impl Machine {
             copy.collected = image.collected.clone();
             copy.checkpoint.clone_from(&image.checkpoint);
             copy.notes.clone_from(&image.notes);
-            copy.takeovers.clone_from(&image.takeovers);
+            copy.site_notes.clone_from(&image.site_notes);
             copy.generation = image.generation;
         }
         snapshot
@@ -304,8 +304,8 @@ impl Disk for SimulatedDisk {
         self.replace_file(|image| image.notes = notes);
     }
 
-    fn store_takeovers(&self, takeovers: Takeovers) -> LocalBoxFuture<'static, ()> {
-        self.replace_file(|image| image.takeovers = takeovers);
+    fn store_site_notes(&self, site_notes: SiteNotes) -> LocalBoxFuture<'static, ()> {
+        self.replace_file(|image| image.site_notes = site_notes);
         Box::pin(async {})
     }
 

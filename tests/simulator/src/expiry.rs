@@ -246,6 +246,7 @@ mod tests {
                 wall: WallTime {
                     ms: NOW_MS,
                     raw_ms: NOW_MS,
+                    lead_ms: 0,
                     support,
                 },
             };

@@ -46,7 +46,7 @@ def start(directory: Path, redis_ports: Sequence[int]) -> list[Behaviour]:
     match name:
         case "laravel":
             app.serve_php(FOLDER / "laravel.php")
-            limits = [Limits(app, "stock", adds_up=True), Limits(app, "redis", adds_up=False)]
+            limits = [Limits(app, "stock", adds_up=True), Limits(app, "redis", adds_up=True, initial=1)]
             return [Logins(app), *limits, Locks(app), Caching(app, "plain"), Caching(app, "tags")]
         case "django":
             app.serve(sys.executable, "-B", FOLDER / "django_app.py")

@@ -107,7 +107,10 @@ fn lists_and_streams_are_shown_with_their_markup_as_text() {
     let replica = redis::site_node("east", &[("redis-home", "east=redis/0/")]).start();
     redis::Client::of(&replica).run_all(["RPUSH jobs <b>a</b> b", "XADD log 1-1 f <b>v</b>"]);
     browser.open(&format!("{}/#/keys", replica.url()));
-    for (key, text) in [("redis/0/jobs", "<b>a</b>"), ("redis/0/log", "<b>v</b>")] {
+    for (key, text) in [
+        ("redis/0/jobs", "<b>a</b>, b"),
+        ("redis/0/log", "1-1 f <b>v</b>"),
+    ] {
         open_key(&browser, key, key);
         browser.await_text("#keys .preview", text);
         browser.await_texts("main b", &[]);
@@ -176,7 +179,7 @@ fn a_sorted_set_is_shown_in_order_and_keeps_its_type(browser: &Browser, replica:
         .patch(&encode(key), fields, &Metadata::none())
         .expect_status(201);
     open_key(browser, key, key);
-    browser.await_texts("#keys .preview", &["3 members"]);
+    browser.await_texts("#keys .preview", &["c (-inf), b (9), a (10)"]);
     browser.await_texts("#members td", &["c", "-inf", "b", "9", "a", "10"]);
     for other in [r#"{"$z:a":1}"#, r#"{"$z:a":"1","b":"2"}"#, "{}", "1"] {
         browser.fill("#edit-value", other);
@@ -190,9 +193,20 @@ fn a_sorted_set_is_shown_in_order_and_keeps_its_type(browser: &Browser, replica:
 }
 
 fn a_redis_string_is_shown_as_text(browser: &Browser, replica: &Replica) {
-    replica.create(&encode("redis/0/k"), r#"{"$12345678":{"base64":"gGE="}}"#);
-    open_key(browser, "redis/", "redis/0/k");
-    browser.await_texts("#keys .preview", &[r"\x80a"]);
+    for (key, value, shown) in [
+        ("redis/0/k", r#"{"$12345678":{"base64":"gGE="}}"#, r"\x80a"),
+        ("redis/0/plain", r#""hi""#, "hi"),
+        (
+            "redis/0/hash",
+            r#"{"f":"a","g":{"base64":"/w=="}}"#,
+            r"f: a, g: \xff",
+        ),
+        ("redis/0/set", r#"["a","b"]"#, "a, b"),
+    ] {
+        replica.create(&encode(key), value);
+        open_key(browser, key, key);
+        browser.await_texts("#keys .preview", &[shown]);
+    }
 }
 
 fn markup_stays_text(browser: &Browser, replica: &Replica) {

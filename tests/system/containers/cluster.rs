@@ -142,7 +142,9 @@ impl ContainerCluster {
         let ip = self.ip(replica);
         let address = format!("--env=SOCKET_ADDRESS={}", self.address(replica));
         let view = format!("--env=VIEW={}", self.map(Self::address).join(","));
-        let variables = docker::env_flags(&[timeouts::variables(), variables].concat());
+        // A Redis port needs these. A test's own variables come later, and override them.
+        let defaults = [("CAUSET_LISTEN", "all"), ("CAUSET_DATA_DIR", "none")];
+        let variables = docker::env_flags(&[&defaults, timeouts::variables(), variables].concat());
         let mut arguments = vec!["create", "--name", &container, "--label", &label];
         arguments.extend(["--network", &self.name, "--ip", &ip]);
         arguments.extend(["--publish", "127.0.0.1::8090", &address, &view]);

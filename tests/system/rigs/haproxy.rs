@@ -1,9 +1,11 @@
 //! A load balancer before the Redis ports of two nodes.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::{env, fs};
 
-use crate::support::files::{TempDir, path_in, temp_dir};
+use crate::support::files::{TempDir, path_in};
 use crate::support::{Process, Replica, TIMEOUT, redis, tools, until};
 
 const MANUAL: &str = include_str!("../../../docs/reference/redis.md");
@@ -54,7 +56,9 @@ impl Haproxy {
 
     /// Starts the proxy without waiting. `launch` can move its command to another namespace.
     pub(crate) fn spawn(configuration: &str, launch: impl FnOnce(Command) -> Command) -> Self {
-        let dir = temp_dir();
+        // The proxy may run as another user.
+        let dir = TempDir::new().unwrap();
+        fs::set_permissions(&dir, Permissions::from_mode(0o755)).unwrap();
         let file = path_in(&dir, "haproxy.cfg");
         fs::write(&file, configuration).unwrap();
         let mut command = Command::new("haproxy");

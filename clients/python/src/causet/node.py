@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import os
 import re
 import socket
@@ -28,6 +29,13 @@ OWNERS_OUTDATED = "Nodes must be upgraded for this request"
 ADDRESS = re.compile(
     r"(?:http(?P<tls>s)?://)?(?:\[(?P<ipv6>[\da-f:.]+)\]|(?P<host>[^\s/:?#@\[\]]+)):(?P<port>\d{1,5})/?", re.I
 )
+
+
+def is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
 
 
 class Request(NamedTuple):
@@ -90,10 +98,14 @@ class Node:
         self.host = parts["ipv6"] or parts["host"]
         self.port = int(parts["port"])
         authority = f"[{self.host}]:{self.port}" if parts["ipv6"] else f"{self.host}:{self.port}"
-        if credentials.has_trust and "://" not in address:  # A forgotten scheme must not mean plaintext.
+        # A forgotten scheme must not mean plaintext.
+        lacks_scheme = "://" not in address
+        guards_token = lacks_scheme and credentials.access_token is not None and not is_loopback(self.host)
+        uses_tls = bool(parts["tls"]) or guards_token
+        if credentials.has_trust and lacks_scheme and not uses_tls:
             raise ValueError(f"a CA file was given, but {authority} has no scheme; write https://{authority}")
-        self.name = f"https://{authority}" if parts["tls"] else f"http://{authority}"
-        self._tls = credentials.tls if parts["tls"] else None
+        self.name = f"https://{authority}" if uses_tls else f"http://{authority}"
+        self._tls = credentials.tls if uses_tls else None
         self._access_token = credentials.access_token
         self._dialer = Dialer(self.host, self.port, runtime)
         self._authority = authority if authority.isascii() else f"{self.host.encode('idna').decode()}:{self.port}"

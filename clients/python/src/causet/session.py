@@ -33,8 +33,9 @@ def blocking(call: Callable[Concatenate[Calls, P], Coroutine[Any, Any, T]]) -> C
 class Session(BaseSession):
     """Reads and writes keys, and is never shown anything older than what it has seen, whichever node answers.
 
-    `nodes` are written `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`, which means `http`. The first one that
-    works is asked; the others stand in. A call that has no answer after `deadline` seconds raises `Unavailable`.
+    `nodes` are written `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`, which means `https` for another
+    machine if there is a token, and otherwise `http`. The first one that works is asked; the others stand in.
+    A call that has no answer after `deadline` seconds raises `Unavailable`.
 
     `token` or `token_file` gives the access token. Certificates are verified against `ca_file`, or else against the
     system's; `ssl_context` replaces both. The session follows changes of the two files.

@@ -48,6 +48,9 @@ causet_redis_global_site{{site="{site}"}} 1"#
         let warnings = Diagnosis::of(&snapshot).warnings.into_iter();
         warnings.map(|it| it.what).collect()
     };
+    let disputed = Diagnosis::of(&cluster(&[&metrics("east"), &metrics("west")]));
+    let mut problems = disputed.problems.iter();
+    assert!(problems.any(|it| it.what.contains("disagree on the site of the global keys")));
     assert_eq!(warnings("east"), "");
     assert_eq!(
         warnings("west"),

@@ -87,15 +87,19 @@ impl CheckedAddition {
             && let Some((share, own_tag)) = cell.share().zip(cell.tag())
         {
             tag.basis.clone_from(&own_tag.basis);
-            let amount = share.amount.map(|it| it.plus(self.amount));
-            plan.shares = [PlannedShare::Continue(
+            // The share goes on from its whole amount, because each replica subtracts a reset.
+            let whole = cell
+                .shared
+                .reset()
+                .map(|it| Decimal::of_units(it.latest.amount));
+            let amount = whole.or(share.amount).map(|it| it.plus(self.amount));
+            plan.shares = vec![PlannedShare::Continue(
                 cell.to_name(),
                 Share { amount, ..share },
-            )]
-            .into();
+            )];
         } else {
             let author = ShareAuthor::new(context.writer, context.totals_ended_upto);
-            plan.shares = [PlannedShare::Begin(self.label, author, self.amount)].into();
+            plan.shares = vec![PlannedShare::Begin(self.label, author, self.amount)];
         }
     }
 }
@@ -108,7 +112,7 @@ fn own_share<'a>(
     context: PatchContext,
 ) -> Option<&'a StoredCell> {
     let is_own = |cell: &&StoredCell| {
-        let writer = cell.id().writer;
+        let writer = cell.increment_id().writer;
         writer == context.writer
             || context.inherits_shares && writer.member == context.writer.member
     };
@@ -117,7 +121,7 @@ fn own_share<'a>(
             && it.incarnation() == incarnation
             && it.first_id().timestamp > context.totals_ended_upto
     });
-    open.filter(is_own).max_by_key(|it| it.id())
+    open.filter(is_own).max_by_key(|it| it.increment_id())
 }
 
 /// Returns the current number of a field, which is zero if the field is absent. Also replaces

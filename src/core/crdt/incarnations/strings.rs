@@ -17,6 +17,7 @@ use crate::core::crdt::sequence::time_bounds::TimeBounds;
 use crate::core::crdt::sequence::{Sequence, Summary};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::write::boxes::integer;
 use crate::core::write::cell::{Cell, CellName, NameRef};
 use crate::core::write::incarnation::Incarnation;
 
@@ -69,6 +70,20 @@ pub(crate) struct WinningString {
     pub(crate) is_removed: bool,
 }
 
+impl WinningString {
+    /// True if the string is an integer, which takes increments like that of a PUT.
+    pub(crate) fn is_counter(&self) -> bool {
+        let json = self.cell.value().filter(|it| !it.is_raw());
+        json.is_some_and(|it| integer(it.as_ref()).is_some())
+    }
+}
+
+/// True for the tombstone of a string. That of a `Rewrite` ends the key's version, and is collected
+/// only together with it.
+fn is_ended_string(cell: &Cell) -> bool {
+    cell.is_tombstone() && matches!(cell.name, CellName::String(_))
+}
+
 /// The number of a key's string tombstones, and the range of their write times. A SET overwrites
 /// one string of the key, and turns the other strings into these tombstones.
 #[derive(Debug, Clone, Copy, Default)]
@@ -79,7 +94,7 @@ pub(crate) struct EndedStrings {
 
 impl EndedStrings {
     fn include(&mut self, cell: &Cell) {
-        if cell.is_tombstone() {
+        if is_ended_string(cell) {
             self.count += 1;
             self.written.include(cell.id.timestamp);
         }
@@ -254,7 +269,7 @@ impl Strings {
     /// Iterates over the tombstones that were written at or before `upto`.
     pub(crate) fn ended_upto(&self, upto: Timestamp) -> impl Iterator<Item = &Arc<Cell>> {
         let cells = self.cells.search(move |it| it.ended.written.first <= upto);
-        cells.filter(move |it| it.is_tombstone() && it.id.timestamp <= upto)
+        cells.filter(move |it| is_ended_string(it) && it.id.timestamp <= upto)
     }
 
     pub(crate) fn leader(&self) -> Option<&WinningString> {

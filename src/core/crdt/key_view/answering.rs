@@ -9,6 +9,7 @@ use crate::core::crdt::collection::Collection;
 use crate::core::crdt::collection::version_parts::MergedPart;
 use crate::core::crdt::list::Elements;
 use crate::core::crdt::parts::ranking::Ranking;
+use crate::core::crdt::parts::sum::PartState;
 use crate::core::request::{
     AnswerHead, AnswerPart, AnswerWriter, ElementSearch, Extent, KeyQuery, PARTS_PER_STEP,
     RedisType,
@@ -102,9 +103,8 @@ impl<'a> Answering<'a, '_> {
                 self.budget.examine(labels.len())?;
                 for label in labels {
                     match collection.find(label) {
-                        Some(part) => {
-                            self.push("", if *has_contents { &part.json } else { &[] })?;
-                        }
+                        Some(part) if *has_contents => self.push("", &part.json)?,
+                        Some(part) => self.push("", self.count_of(label, &part.json))?,
                         None => self.writer.push(None),
                     }
                 }
@@ -156,6 +156,18 @@ impl<'a> Answering<'a, '_> {
             KeyQuery::Outline | KeyQuery::Memory | KeyQuery::Find(_) | KeyQuery::GreatestId => {}
         }
         Ok(())
+    }
+
+    /// Tells an import how increments have made a field or a score, whose value is `json`. Returns
+    /// that value if it was never set, and `null` if it has been counted from a zero that was set.
+    /// The result is empty in any other case.
+    fn count_of<'j>(&self, label: &str, json: &'j [u8]) -> &'j [u8] {
+        let state = self.collection.find_state(label).map(|(_, it)| it);
+        match state.filter(|it| it.shares.is_some()).map(PartState::text) {
+            Some(None) if state.is_some_and(|it| it.value.is_none()) => json,
+            Some(Some(start)) if start == "0" => b"null",
+            _ => &[],
+        }
     }
 
     fn push(&mut self, label: &str, content: &[u8]) -> Result<(), Extent> {

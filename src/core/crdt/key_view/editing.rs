@@ -8,14 +8,13 @@ use std::sync::Arc;
 
 use crate::core::crdt::collection::Collection;
 use crate::core::crdt::list::Elements;
-use crate::core::crdt::parts::LiveParts;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{
     ClientWrite, Edit, KeyOutcome, MemberRange, PARTS_PER_STEP, RedisType, ScoreOptions,
 };
 use crate::core::write::cell::ValueType;
-use crate::core::write::patch::{KEY_BYTES_MAX, PARTS_MAX, Patch, PatchError};
+use crate::core::write::patch::{Patch, PatchError};
 use crate::core::write::score::Score;
 
 /// The write that an edit of a Redis collection becomes, and the number for the reply to the Redis
@@ -27,7 +26,7 @@ pub struct ResolvedEdit {
     /// The number for the reply to the Redis client.
     pub count: u32,
     /// True if the edit removes the last field or member of a key that a PUT wrote. The key then
-    /// needs a DELETE, or it would remain as an empty collection.
+    /// must be removed as a whole, or it would remain as an empty collection.
     pub leaves_empty_version: bool,
 }
 
@@ -47,9 +46,12 @@ pub(super) fn resolve(
         cells: None,
     });
     if *edit == Edit::Empty {
-        return existing
-            .map(|it| emptying(it, key))
-            .ok_or(KeyOutcome::Absent);
+        let deletion = |_| ResolvedEdit {
+            patch: ClientWrite::delete(key.clone()),
+            count: 1,
+            leaves_empty_version: false,
+        };
+        return existing.map(deletion).ok_or(KeyOutcome::Absent);
     }
     let (patch, count) = patch_for(collection, edit, now).ok_or(KeyOutcome::Absent)?;
     if patch.cell_count() == 0 {
@@ -66,28 +68,6 @@ pub(super) fn resolve(
             && collection.version.is_some()
             && count == collection.len(),
     })
-}
-
-/// Returns the write that empties a key (`Edit::Empty`). If one patch can remove all members of a
-/// set or sorted set, the write is that patch, so that a concurrently added member survives.
-/// Otherwise the write is a DELETE.
-fn emptying(collection: Collection, key: &Key) -> ResolvedEdit {
-    let kind = collection.kind();
-    let is_one_patch = matches!(kind, RedisType::Set | RedisType::SortedSet)
-        && collection.version.is_none()
-        && collection.len() <= PARTS_MAX
-        && collection.cells.map_or(0, LiveParts::cell_bytes) <= KEY_BYTES_MAX;
-    let patch = if is_one_patch {
-        let labels = collection.after(None).flatten().map(|it| it.label.into());
-        ClientWrite::patch(key.clone(), removal(collection, kind, labels.collect()).0)
-    } else {
-        ClientWrite::delete(key.clone())
-    };
-    ResolvedEdit {
-        patch,
-        count: 1,
-        leaves_empty_version: false,
-    }
 }
 
 /// Returns the patch for `edit`, and the number for the reply to the Redis client. Returns `None`

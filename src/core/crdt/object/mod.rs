@@ -8,10 +8,10 @@
 
 use super::collection::json_text::{close, push_string};
 use super::parts::LiveParts;
+use super::{PatchContext, removal};
 use crate::core::write::Value;
 use crate::core::write::patch::{Patch, object_fields};
-use crate::core::write::plan::{PatchPlan, PlannedShare};
-use crate::core::write::share::Share;
+use crate::core::write::plan::PatchPlan;
 use std::borrow::Cow;
 
 /// The live parts of a key, read as a JSON object.
@@ -19,27 +19,21 @@ use std::borrow::Cow;
 pub(super) struct Object<'a>(pub(super) LiveParts<'a>);
 
 impl Object<'_> {
-    /// Adds tombstones to `plan` for all other live cells of the fields that `patch` writes: the
-    /// fields' copies in other incarnations, and the fields' per-writer increments (shares).
-    pub(super) fn end_other_copies(self, patch: &Patch, plan: &mut PatchPlan) {
-        let mut shares = Vec::new();
+    /// Makes `plan` remove all other live cells of the fields that `patch` writes: the fields'
+    /// copies in other incarnations, and the fields' per-writer increments (shares).
+    pub(super) fn end_other_copies(
+        self,
+        patch: &Patch,
+        context: PatchContext,
+        plan: &mut PatchPlan,
+    ) {
         for (name, _) in patch.parts() {
             let written = plan.name_of(name);
             let copies = self.0.copies_of(written.label().as_bytes());
             for other in copies.filter(|it| it.name() != (&written).into() && self.0.includes(it)) {
-                match other.share() {
-                    Some(share) => shares.push(PlannedShare::Continue(
-                        other.to_name(),
-                        Share {
-                            amount: None,
-                            ..share
-                        },
-                    )),
-                    None => plan.ended.push(other.to_name()),
-                }
+                removal::remove_cell(other, context, plan);
             }
         }
-        plan.shares = shares.into();
     }
 
     /// Returns the object's JSON text: the fields of the last PUT in their original order, followed

@@ -10,6 +10,7 @@ use crate::core::crdt::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Value;
 use crate::core::write::cell::{NameRef, ValueType};
+use crate::core::write::incarnation::Incarnation;
 use crate::core::write::share::ShareName;
 
 /// A view of a key's parts at `now`, which tells live cells from tombstones and expired cells.
@@ -111,14 +112,17 @@ impl<'a> LiveParts<'a> {
         })
     }
 
+    /// True if the increments of `incarnation` add to the key's number. If a string cell gives the
+    /// value, only those of that string's incarnation do, because another replica may already have
+    /// collected the others.
+    pub(in crate::core::crdt) fn counts(self, incarnation: Incarnation) -> bool {
+        let leader = self.incarnations.leader();
+        leader.is_none_or(|it| it.incarnation == incarnation || self.version().is_none())
+    }
+
     /// Iterates over the live shares (per-writer totals of INCRBYFLOAT) that add to the key's
-    /// number. If a string cell gives the value, only the shares of that string's incarnation
-    /// count, because another replica may already have collected the other shares.
+    /// number.
     pub(in crate::core::crdt) fn number_shares(self) -> impl Iterator<Item = &'a StoredCell> {
-        let leading = self
-            .version()
-            .and(self.incarnations.leader())
-            .map(|it| it.incarnation);
         let has_shares = self
             .buckets()
             .any(|it| it.sums.shares > 0 && it.key.value_type == ValueType::Counter);
@@ -126,7 +130,17 @@ impl<'a> LiveParts<'a> {
         cells
             .into_iter()
             .flatten()
-            .filter(move |it| leading.is_none_or(|own| it.incarnation() == own))
+            .filter(move |it| self.counts(it.incarnation()))
+    }
+
+    /// True if any increment adds to the key's number.
+    pub(in crate::core::crdt) fn has_increments(self) -> bool {
+        let is_counter = self.parts.base().value_type == ValueType::Counter;
+        self.buckets().any(|it| {
+            it.key.value_type == ValueType::Counter
+                && self.counts(it.key.incarnation)
+                && (is_counter || it.sums.shares > 0)
+        })
     }
 
     /// Returns the cells of type `value_type` that either have a value or hide a field or member of

@@ -29,7 +29,7 @@ fn traits(cell: &Cell) -> impl Ord {
     );
     let share = match (&cell.name, cell.share()) {
         (CellName::Share(label, name), Some(share)) => {
-            Some((label.is_some(), name, &share.first.writer))
+            Some((label.is_some(), name, share.first.writer))
         }
         _ => None,
     };

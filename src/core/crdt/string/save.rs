@@ -5,8 +5,8 @@
 //! stored under the key.
 
 use crate::core::accounting::weights;
-use crate::core::crdt::KeyCells;
 use crate::core::crdt::stored::StoredCell;
+use crate::core::crdt::{KeyCells, PatchContext};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Value;
 use crate::core::write::boxes::is_box_name;
@@ -36,11 +36,23 @@ impl<'a> Save<'a> {
 
     /// Chooses the kind of write for a SET of `value`. `deadline` is the key's deadline after the
     /// SET.
-    pub(crate) fn kind(self, value: &Value, deadline: Option<Timestamp>) -> SaveKind {
+    pub(crate) fn kind(
+        self,
+        value: &Value,
+        deadline: Option<Timestamp>,
+        context: PatchContext,
+    ) -> SaveKind {
         let lead = self.cells.lead(self.now);
         // If the key has no deadline before or after the SET, a plain last-writer-wins PUT
-        // suffices.
-        if deadline.is_none() && lead.is_none_or(|it| it.until == Timestamp::MAX) {
+        // suffices. Other replicas may still see a deadline that this one has just removed.
+        let may_have_deadline = lead.is_some_and(|lead| {
+            let ttl_override = self.cells.incarnations.ttl_override(lead.incarnation);
+            lead.until < Timestamp::MAX
+                || ttl_override.is_some_and(|it| {
+                    it.id.writer == context.writer && it.id.timestamp > context.gc_horizon
+                })
+        });
+        if deadline.is_none() && !may_have_deadline {
             return SaveKind::Put;
         }
         let takes_string = self.takes_string();
@@ -54,7 +66,8 @@ impl<'a> Save<'a> {
                 .is_some_and(|(old, _)| old.is_same_string(value))
         {
             SaveKind::Touch
-        } else if takes_string && value.is_raw() {
+        } else if takes_string && (value.is_raw() || context.is_upgraded && lead.is_some()) {
+            // An integer that creates its key is left to a PUT, because it is likely a counter.
             SaveKind::Cell
         } else {
             SaveKind::Put
@@ -70,7 +83,7 @@ impl<'a> Save<'a> {
             Some(_) if self.cells.incarnations.leader().is_some() => self
                 .cells
                 .live_parts(self.now)
-                .is_none_or(|it| it.number_shares().next().is_none()),
+                .is_none_or(|it| !it.has_increments()),
             Some(version) => version.is_string() && self.parts().all(is_boxed),
             None => self.cells.lead(self.now).is_none() && self.parts().all(is_boxed),
         }

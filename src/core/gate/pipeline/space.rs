@@ -73,7 +73,10 @@ fn store_refusal(
     plan: &WritePlan,
 ) -> Option<ClientRefusal> {
     let in_all = bytes.saturating_add(plan.room_afterwards.unwrap_or(0));
-    if plan.fits_in_place || role.may_use_reserve() && room.fits_in_group(key, in_all) {
+    if plan.fits_in_place
+        || role == GroupRole::Prepaid
+        || role.may_use_reserve() && room.fits_in_group(key, in_all)
+    {
         None
     } else if plan.room_afterwards.is_some() {
         room.refusal_of_all(in_all)

@@ -1,12 +1,15 @@
 //! The outputs of the membership state machine: effects, log events and snapshots.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
 
 use crate::core::id::writer::{Generation, Member};
 use crate::core::id::{Address, ShardId};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::liveness::LivenessReport;
+use crate::core::membership::regions::PortRegion;
 use crate::core::sharding::map::MapId;
 
 /// A membership change for the log. Each change produces one event, even if several peers report
@@ -117,6 +120,24 @@ pub struct MembershipSnapshot {
     pub links: Vec<(Address, bool)>,
     /// The peers to which this node pushes its writes.
     pub shard_peers: BTreeSet<Address>,
+    /// True once the upgrade check has passed.
+    pub is_upgraded: bool,
+}
+
+/// The regions and releases of the other nodes. The order of the fields is part of the stored
+/// format.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct MemberNotes {
+    /// The run of this node that made the notes. Release 0.7.0 makes none, so a checkpoint of a
+    /// later run shows that 0.7.0 has used the directory since.
+    pub generation: Generation,
+    /// The reported regions.
+    pub regions: BTreeMap<Address, PortRegion>,
+    /// The nodes that are known to run 0.7.0.
+    pub old: BTreeSet<Address>,
+    /// True once the upgrade check has passed. A directory stores this as its format number.
+    #[serde(skip)]
+    pub is_upgraded: bool,
 }
 
 /// An action for the caller of the membership state machine. Effects must be performed in order.
@@ -128,6 +149,8 @@ pub enum MembershipEffect {
     Probe(Address),
     /// Log an event.
     Log(MembershipEvent),
+    /// Store the changed notes on the members, with the result of the upgrade check.
+    StoreNotes(MemberNotes),
     /// Publish a changed snapshot to the other actors.
     Changed(MembershipSnapshot),
 }

@@ -3,31 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
-use super::Membership;
+use super::{MemberNotes, Membership, MembershipEffect};
 use crate::core::Millis;
 use crate::core::collect::CollectTree;
-use crate::core::id::writer::{Generation, Member};
+use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::membership::liveness::Contact;
 use crate::core::membership::regions::{PortRegion, RegionReport};
-
-/// The regions and releases of the other nodes. The order of the fields is part of the stored
-/// format.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct MemberNotes {
-    /// The run of this node that made the notes. Release 0.7.0 makes none, so a checkpoint of a
-    /// later run shows that 0.7.0 has used the directory since.
-    pub generation: Generation,
-    /// The reported regions.
-    pub regions: BTreeMap<Address, PortRegion>,
-    /// The nodes that are known to run 0.7.0.
-    pub old: BTreeSet<Address>,
-    /// True once the upgrade check has passed. A directory stores this as its format number.
-    #[serde(skip)]
-    pub is_upgraded: bool,
-}
 
 impl Membership {
     /// Adds what the node knows at its start: the table `[regions]`, and the notes in its data
@@ -47,9 +29,14 @@ impl Membership {
         self
     }
 
+    /// Adopts a changed table `[regions]`. The table makes no node a member.
+    pub fn configure_regions(&mut self, configured: BTreeMap<Address, Zone>) {
+        self.regions.configured = configured;
+    }
+
     /// Drops the notes on nodes that the operator has forgotten, and runs the upgrade check.
-    /// Returns the notes if they have changed since the last call; the caller must store them.
-    pub fn review_notes(&mut self, now: Millis) -> Option<MemberNotes> {
+    pub fn review_notes(&mut self, now: Millis) -> Vec<MembershipEffect> {
+        let was_upgraded = self.is_upgraded();
         let members: BTreeSet<Address> = self.members_and_away().collect();
         // A node with a link may be about to join, and its link would not repeat what it has shown.
         let is_known = |it: Address| members.contains(&it) || self.peers.contains_key(&it);
@@ -66,10 +53,15 @@ impl Membership {
             old: self.upgrade.old().clone(),
             is_upgraded: self.upgrade.has_passed(),
         };
-        (notes != self.stored_notes).then(|| {
+        let mut effects = Vec::new();
+        if notes != self.stored_notes {
             self.stored_notes.clone_from(&notes);
-            notes
-        })
+            effects.push(MembershipEffect::StoreNotes(notes));
+        }
+        if self.is_upgraded() != was_upgraded {
+            effects.extend(self.reconcile(now));
+        }
+        effects
     }
 
     /// True once the upgrade check has passed.

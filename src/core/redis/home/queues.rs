@@ -7,12 +7,13 @@
 //! home, or to a third site with an earlier take-over.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::Homes;
 use crate::core::Millis;
 use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::{Address, Zone};
-use crate::core::roles::{KeyHome, KeyRoles};
+use crate::core::roles::{KeyHome, KeyRoles, RegionSettings};
 use crate::core::wire::relay::{QueueReport, SiteReport, Takeover};
 
 /// The reason why this node's site may not take over the keys of another site. Nothing was changed.
@@ -42,6 +43,31 @@ impl Homes {
     /// Records the settings that give keys to a site: the `roles`, and the site of the global keys.
     #[must_use]
     pub fn with_keys(mut self, roles: &KeyRoles, global_site: Option<Zone>) -> Self {
+        self.set_keys(roles.clone(), global_site);
+        self
+    }
+
+    /// Adopts the settings of a start or of a changed file. If they move keys to this site, it
+    /// decides on them only once the former site, which may still run the old settings, has let go.
+    pub fn configure(&mut self, settings: &RegionSettings) {
+        let before = std::mem::take(&mut self.report.queues.served);
+        let roles = KeyRoles {
+            assignments: (self.roles.assignments).succeeded_by(&settings.roles.assignments),
+            ..settings.roles.clone()
+        };
+        self.set_keys(roles, settings.global_site.clone());
+        self.listed_sites = BTreeSet::from_iter(settings.members.values()).len();
+        self.begin_moves(&*before);
+    }
+
+    fn prefixes_for(&self, keys: KeyHome) -> &KeyPrefixes {
+        match keys {
+            KeyHome::Assigned(index) => self.roles.assignments.prefixes_at(index),
+            KeyHome::Global | KeyHome::Site | KeyHome::Several => &self.global_names,
+        }
+    }
+
+    fn set_keys(&mut self, roles: KeyRoles, global_site: Option<Zone>) {
         let owned = |(site, prefix): (&Zone, &str)| (site.clone(), prefix.to_owned());
         // The word takes the form of a prefix that no key of the Redis port has.
         let word = roles.global.word.as_ref().map(|it| format!(":{it}:"));
@@ -49,17 +75,13 @@ impl Homes {
         let names = self.global_names.iter();
         let global = names.filter_map(|it| Some((global_site.as_ref()?, it)));
         self.report.queues.served = roles.assignments.pairs().chain(global).map(owned).collect();
-        self.assignments = roles.assignments.clone();
+        self.roles = Arc::new(roles);
         self.global_site = global_site;
-        self
     }
 
     /// Returns a linked peer whose settings give some of `keys` to another site than `site`.
     pub(super) fn dissenter(&self, keys: KeyHome, site: &Zone) -> Option<Address> {
-        let own = match keys {
-            KeyHome::Assigned(index) => self.assignments.prefixes_at(index),
-            KeyHome::Global | KeyHome::Site | KeyHome::Several => &self.global_names,
-        };
+        let own = self.prefixes_for(keys);
         let contradicts = |(other, prefix): &(Zone, String)| other != site && own.overlaps(prefix);
         let mut peers = self.peers.linked();
         let dissenter = peers.find(|(_, it)| it.queues.served.iter().any(contradicts));
@@ -70,7 +92,7 @@ impl Homes {
     /// several sites, and the settings name none.
     pub fn site_of(&self, keys: KeyHome) -> Option<&Zone> {
         match keys {
-            KeyHome::Assigned(index) => Some(self.assignments.site(index)),
+            KeyHome::Assigned(index) => Some(self.roles.assignments.site(index)),
             KeyHome::Global if self.global_site.is_some() => self.global_site.as_ref(),
             KeyHome::Global if self.peers.outsiders().next().is_some() => None,
             KeyHome::Global | KeyHome::Site | KeyHome::Several => Some(self.site()),
@@ -96,7 +118,10 @@ impl Homes {
         let site = self.site_of(keys).filter(|_| keys != KeyHome::Site);
         match site.map(|it| self.server_of(it)) {
             Some(site) if site == self.site() => {
-                self.report.queues.unheard.iter().any(is_unreachable)
+                let prefixes = self.prefixes_for(keys);
+                let queues = &self.report.queues;
+                queues.unheard.iter().any(is_unreachable)
+                    || queues.unreleased.iter().any(|it| prefixes.overlaps(&it.1))
             }
             Some(site) => is_unreachable(site),
             None => false,
@@ -201,7 +226,7 @@ impl Homes {
 }
 
 /// Returns the prefixes that a node's settings give to `site`.
-fn prefixes_of<'r>(site: &Zone, report: &'r QueueReport) -> BTreeSet<&'r str> {
+pub(super) fn prefixes_of<'r>(site: &Zone, report: &'r QueueReport) -> BTreeSet<&'r str> {
     let served = report.served.iter().filter(|it| it.0 == *site);
     served.map(|it| it.1.as_str()).collect()
 }

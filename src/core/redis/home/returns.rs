@@ -126,7 +126,7 @@ impl Homes {
 
     /// True if this site need not wait for `site` any longer. A site of the previous release sends
     /// no report, so only its writes count.
-    fn has_heard(&self, site: &Zone) -> bool {
+    pub(super) fn has_heard(&self, site: &Zone) -> bool {
         let home = self.peers.home_of(site).and_then(|it| self.report_of(it));
         home.is_some_and(|it| !it.queues.standing_in.contains(self.site()))
             || self.peers.old_node_of(site).is_some() && self.health.has_caught_up
@@ -135,7 +135,7 @@ impl Homes {
     }
 
     /// Iterates over the reports of this node, and of the linked nodes of its site.
-    fn site_reports(&self) -> impl Iterator<Item = &QueueReport> {
+    pub(super) fn site_reports(&self) -> impl Iterator<Item = &QueueReport> {
         let reports = self.peers.linked().map(|it| it.1).chain([&self.report]);
         let inside = reports.filter(|it| it.member.site == *self.site());
         inside.map(|it| &it.queues)

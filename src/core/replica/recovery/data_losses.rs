@@ -4,9 +4,10 @@
 //! that the cluster once had. The report is dropped for the slots in which any member has these
 //! writes. In the other slots, the writes are lost once an owner's watermark has passed them.
 //!
-//! Only a node that keeps running during the loss can detect it. That node's checkpoints store the
-//! final reports whose writes are known to be lost. Reports that are still undecided are not
-//! persisted.
+//! A loss can also happen while this node is down. For each shard that it does not own, its
+//! checkpoints therefore hold a *witness*: a clock that an owner has once reported. After a restart,
+//! the witnesses count as final reports. Checkpoints also hold the losses, which are reported until
+//! the operator dismisses them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -23,8 +24,6 @@ use crate::core::replica::peers::Peers;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::slots::SlotSet;
 
-/// A loss is reported for three days, which outlasts a weekend.
-const REPORT_MS: Millis = 3 * 86_400_000;
 /// The node keeps at most this many final reports from peers whose runs have ended. Beyond this,
 /// the oldest report is dropped.
 const FINAL_REPORTS_MAX: usize = 256;
@@ -64,7 +63,10 @@ pub struct ShardLoss {
 #[derive(Debug, Default)]
 pub(crate) struct DataLosses {
     final_reports: VecDeque<FinalReport>,
-    /// The losses that the last review has found, in the form that checkpoints store.
+    /// At most one for each slot that other nodes own. Their `found_wall_ms` is zero.
+    witnesses: Vec<LostWriteReport>,
+    /// The losses, the doubts about other shards and the witnesses as of the last review, in the
+    /// form that checkpoints store.
     lost: Arc<[LostWriteReport]>,
 }
 
@@ -74,7 +76,7 @@ impl DataLosses {
         let restore = |writes: &LostWriteReport| FinalReport {
             slots: writes.slots.clone(),
             clock: writes.clock.clone(),
-            lost_at: Some(Discovery {
+            lost_at: (writes.found_wall_ms > 0).then_some(Discovery {
                 wall_ms: writes.found_wall_ms,
                 known_since: now,
                 is_restored: true,
@@ -83,6 +85,7 @@ impl DataLosses {
         let final_reports = lost.iter().map(restore).collect();
         Self {
             final_reports,
+            witnesses: Vec::new(),
             lost,
         }
     }
@@ -139,22 +142,49 @@ impl DataLosses {
                     is_restored: false,
                 });
             }
-            // Until the peers have reported their clocks, a wrong local clock must not end the
-            // reporting of a loss.
-            let is_over =
-                |at: Discovery| at.report(now, wall_ms).is_none() && peers.have_all_reported();
-            !final_report.slots.is_empty() && !final_report.lost_at.is_some_and(is_over)
+            !final_report.slots.is_empty()
         });
-        let lost: Vec<_> = self
-            .final_reports
-            .iter()
-            .filter_map(FinalReport::lost_writes)
-            .collect();
+        let foreign =
+            || states().filter(|state| own.iter().all(|it| !it.slots.intersects(&state.slots)));
+        self.renew_witnesses(foreign);
+        let is_stored = |report: &&FinalReport| {
+            report.lost_at.is_some() || own.iter().all(|it| !it.slots.intersects(&report.slots))
+        };
+        let reports = self.final_reports.iter().filter(is_stored);
+        let witnesses = self.witnesses.iter().cloned();
+        let lost: Vec<_> = reports.map(FinalReport::stored).chain(witnesses).collect();
         let has_changed = *lost != *self.lost;
         if has_changed {
             self.lost = lost.into();
         }
         has_changed
+    }
+
+    /// Replaces the witnesses that none of `states` covers any more. A final report then has the
+    /// same evidence, unless a reshard has merely moved the slots.
+    fn renew_witnesses<'a, I: Iterator<Item = &'a RangeState>>(&mut self, states: impl Fn() -> I) {
+        self.witnesses.retain(|witness| {
+            states().any(|state| {
+                witness.slots.difference(&state.slots).is_empty()
+                    && state
+                        .coverage
+                        .clock
+                        .may_cover(&witness.clock, &witness.slots)
+            })
+        });
+        for state in states().filter(|it| !it.coverage.clock.is_empty()) {
+            if !self
+                .witnesses
+                .iter()
+                .any(|it| it.slots.intersects(&state.slots))
+            {
+                self.witnesses.push(LostWriteReport {
+                    slots: state.slots.clone(),
+                    clock: state.coverage.clock.clone(),
+                    found_wall_ms: 0,
+                });
+            }
+        }
     }
 
     /// Returns the latest loss of each shard that has one to report.
@@ -169,7 +199,7 @@ impl DataLosses {
             let final_reports = self.final_reports.iter();
             let own =
                 final_reports.filter(|it| it.lost_at.is_some() && it.slots.intersects_range(range));
-            let losses = own.filter_map(|it| it.lost_at?.report(now, wall_ms));
+            let losses = own.filter_map(|it| Some(it.lost_at?.report(now, wall_ms)));
             Some((shard, losses.min_by_key(|it| it.age_ms)?))
         };
         map.shards().filter_map(latest).collect()
@@ -177,25 +207,25 @@ impl DataLosses {
 }
 
 impl Discovery {
-    /// Returns the loss to report, or `None` once the loss is older than `REPORT_MS`. The wall
-    /// clock can jump, so that clock determines the loss's age only across a restart.
-    fn report(self, now: Millis, wall_ms: u64) -> Option<ShardLoss> {
+    /// Returns the loss to report. The wall clock can jump, so that clock determines the loss's age
+    /// only across a restart.
+    fn report(self, now: Millis, wall_ms: u64) -> ShardLoss {
         let mut age_ms = now - self.known_since;
         if self.is_restored {
             age_ms = age_ms.max(wall_ms.saturating_sub(self.wall_ms));
         }
         let found_at = (!self.is_restored).then_some(self.known_since);
-        (age_ms < REPORT_MS).then_some(ShardLoss { age_ms, found_at })
+        ShardLoss { age_ms, found_at }
     }
 }
 
 impl FinalReport {
-    fn lost_writes(&self) -> Option<LostWriteReport> {
-        self.lost_at.map(|at| LostWriteReport {
+    fn stored(&self) -> LostWriteReport {
+        LostWriteReport {
             slots: self.slots.clone(),
             clock: self.clock.clone(),
-            found_wall_ms: at.wall_ms,
-        })
+            found_wall_ms: self.lost_at.map_or(0, |it| it.wall_ms.max(1)),
+        }
     }
 
     fn find_in(&mut self, state: &RangeState) {

@@ -29,8 +29,8 @@ impl LossReports {
     }
 }
 
-/// Writes that a member once reported, and that no member has. This type is part of the on-disk
-/// format.
+/// Writes that a member once reported, and that no member may have any more. This type is part of
+/// the on-disk format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostWriteReport {
     /// The slots that lack the writes.
@@ -38,7 +38,8 @@ pub struct LostWriteReport {
     /// The clock that names the lost writes. The writes have returned once a member's clock covers
     /// this clock.
     pub clock: VectorClock,
-    /// The wall time at which the node noticed the loss.
+    /// The wall time at which the node noticed the loss. Zero if the writes are not known to be
+    /// lost, and must be looked for after a restart.
     pub found_wall_ms: u64,
 }
 

@@ -19,12 +19,26 @@ const HOLD_MAX_MS: Millis = 30_000;
 /// Until the guard is dropped, a transaction can use the pinned time as its
 /// [`Metadata::as_of`](crate::core::metadata::Metadata::as_of).
 #[derive(Debug)]
-pub struct TimePin(Arc<Timestamp>);
+pub struct TimePin {
+    time: Arc<Timestamp>,
+    lead_ms: u64,
+}
 
 impl TimePin {
     /// Returns the pinned time.
     pub fn time(&self) -> Timestamp {
-        *self.0
+        *self.time
+    }
+
+    /// Returns how far a faster clock has advanced the pinned time.
+    pub fn lead_ms(&self) -> u64 {
+        self.lead_ms
+    }
+
+    /// Returns the pinned time as this node's clock shows it, without the lead of a faster one.
+    /// Clients compare this time with their own clocks.
+    pub fn local_time(&self) -> Timestamp {
+        Timestamp::from_ms(self.time.ms().saturating_sub(self.lead_ms))
     }
 }
 
@@ -34,10 +48,10 @@ impl TimePin {
 pub(crate) struct TimePins(Vec<(Weak<Timestamp>, Millis)>);
 
 impl TimePins {
-    pub(crate) fn add(&mut self, time: Timestamp, now: Millis) -> TimePin {
-        let pin = Arc::new(time);
-        self.0.push((Arc::downgrade(&pin), now));
-        TimePin(pin)
+    pub(crate) fn add(&mut self, time: Timestamp, lead_ms: u64, now: Millis) -> TimePin {
+        let time = Arc::new(time);
+        self.0.push((Arc::downgrade(&time), now));
+        TimePin { time, lead_ms }
     }
 
     pub(crate) fn prune(&mut self, now: Millis) {
@@ -59,8 +73,8 @@ mod tests {
     #[test]
     fn the_oldest_pin_holds_the_time_until_it_is_dropped_or_too_old() {
         let mut pins = TimePins::default();
-        let first = pins.add(Timestamp::from_ms(10), 0);
-        let _second = pins.add(Timestamp::from_ms(20), 0);
+        let first = pins.add(Timestamp::from_ms(10), 0, 0);
+        let _second = pins.add(Timestamp::from_ms(20), 0, 0);
         assert_eq!(pins.hold(99), 10);
         drop(first);
         pins.prune(HOLD_MAX_MS - 1);

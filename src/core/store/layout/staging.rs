@@ -157,7 +157,7 @@ impl StagedKey {
             && change.cell().is_some_and(|cell| {
                 (cell.name.is_part() || self.has_incarnations)
                     && self.has_passed(&cell.name)
-                    && self.peer.coverage.clock.covers(&cell.id)
+                    && cell.ids().all(|id| self.peer.coverage.clock.covers(&id))
             })
     }
 }

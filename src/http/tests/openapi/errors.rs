@@ -80,7 +80,7 @@ fn client_refusals() -> impl IntoIterator<Item = ClientRefusal> {
 
 fn refusals() -> impl IntoIterator<Item = AccessRefusal> {
     every![AccessRefusal:
-        TlsRequired, PeersOnly, Unauthenticated(""),
+        TlsRequired, PeersOnly, ForeignOrigin, Unauthenticated(""),
         NotGranted { token: String::new(), needed: "" },
     ]
 }
@@ -96,7 +96,7 @@ fn public_errors() -> Vec<ApiError> {
         BodyWithoutLength, BodyTimeout, BodyIncomplete(String::new()),
         PreconditionFailed(""), UnsupportedPrecondition,
         MalformedBatch(String::new()), EntryNotGranted(String::new()),
-        MalformedPatch(String::new()), MalformedForce(String::new()),
+        MalformedPatch(String::new()), MalformedForce(String::new()), MistakenMember(String::new()),
         NoRoomForEvictable, MalformedSite,
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),

@@ -5,6 +5,7 @@ use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::commands::ops::answers;
 use crate::redis::commands::ops::lifetime::{Lifetime, TimeUnit};
+use crate::redis::commands::ops::removal::remove_seen;
 use crate::redis::resp::error::{CommandError, CommandResult, shown};
 use crate::redis::resp::request::{Request, is_word};
 use crate::redis::state::usage::Usage;
@@ -37,7 +38,11 @@ pub(crate) async fn expire(
             return Ok(());
         }
     }
-    let outcome = context.try_write(new.write_for(call.key())).await?.outcome;
+    let outcome = if new == Lifetime::Over && context.collects(call.key()) {
+        Box::pin(remove_seen(context, call.key(), None)).await?
+    } else {
+        context.try_write(new.write_for(call.key())).await?.outcome
+    };
     context.out.integer(outcome.count());
     Ok(())
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::{answers, whole_read};
 use crate::core::id::Key;
+use crate::core::replica::TimePin;
 use crate::core::request::{Answer, AnswerHead, AnswerPart, Extent, KeyQuery, RedisType};
 use crate::core::write::Value;
 use crate::redis::commands::call::Call;
@@ -200,6 +201,16 @@ impl ReplyForm {
         }
         let mut parts = answer.into_iter().flat_map(Answer::parts);
         match self {
+            Self::Fact(fact @ KeyFact::Deadline(_)) if let Some(answer) = answer => {
+                // Clients compare a deadline with their own clocks, which lack this node's lead.
+                context.pin_time().await?;
+                let lead_ms = context.caller.pin.as_ref().map_or(0, TimePin::lead_ms);
+                let head = AnswerHead {
+                    deadline_ms: answer.head.deadline_ms.map(|it| it.saturating_sub(lead_ms)),
+                    ..answer.head
+                };
+                fact.write(&mut context.out, Some(head));
+            }
             Self::Fact(fact) => fact.write(&mut context.out, answer.map(|it| it.head)),
             Self::String => {
                 let value = |it: AnswerPart| {

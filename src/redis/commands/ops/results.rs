@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 
 use super::edits::{self, PIECE_PARTS};
+use super::removal::remove_seen;
 use super::{answers, pops};
 use crate::core::id::Key;
 use crate::core::request::{ClientWrite, Edit, Expire, KeyQuery, RedisType};
@@ -25,7 +26,8 @@ pub(crate) async fn store<'m>(
     edit: impl Fn(Range<usize>) -> Edit,
 ) -> CommandResult {
     let key = call.key();
-    let kept = if count > PIECE_PARTS && call.keys[1..].contains(key) {
+    let is_source = call.keys[1..].contains(key);
+    let kept = if count > PIECE_PARTS && is_source {
         answers::outline(context, key)
             .await?
             .filter(|it| edit(0..0).takes(it.kind))
@@ -34,7 +36,12 @@ pub(crate) async fn store<'m>(
     };
     let mut progress = WriteProgress::default();
     if kept.is_none() {
-        progress.record(context.write(deletion(key)).await?);
+        // The result stems from the target's members, so other sites' further writes must stay.
+        progress.record(if is_source && context.may_lack_writes_of(key) {
+            Box::pin(remove_seen(context, key, None)).await?
+        } else {
+            context.write(deletion(key)).await?
+        });
     }
     for piece in edits::pieces(
         count,
@@ -43,7 +50,7 @@ pub(crate) async fn store<'m>(
     ) {
         // In an evictable key, each write after the first requires that the key exists. If the key
         // is evicted in between, the remaining writes thus do not create a partial result.
-        let must_exist = piece.start > 0 && context.port.roles.is_evictable(key);
+        let must_exist = piece.start > 0 && context.port.evictable.contains(key);
         let outcome = edits::write(context, key, edit(piece), must_exist).await;
         progress.record(outcome.map_err(|it| progress.explain(it))?);
     }

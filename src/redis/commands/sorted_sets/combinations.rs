@@ -340,7 +340,7 @@ pub(crate) async fn combine(
 ) -> CommandResult {
     let combiner = Combiner::parse(context, call, combination, Purpose::Reply).await?;
     let shows_scores = combiner.shows_scores;
-    let room = context.port.bodies.reservation();
+    let room = context.working_memory();
     // The members are ordered by inserting them into a tree, because this loop can yield to other
     // connections, and one large sort could not.
     let mut ranked = BTreeSet::new();
@@ -376,7 +376,7 @@ pub(crate) async fn store(
     combination: Combination,
 ) -> CommandResult {
     let combiner = Combiner::parse(context, call, combination, Purpose::Store).await?;
-    let room = context.port.bodies.reservation();
+    let room = context.working_memory();
     let mut members = Vec::new();
     for (name, score) in combiner.collect(context, &room).await? {
         context.pace.spend(name.len()).await;

@@ -37,15 +37,19 @@ pub(super) fn check(command: &Command, enclosure: Enclosure, context: &Context) 
     };
     let site = &context.port.site;
     let refuse = |key: &Key, cause: &str| {
-        let remedy = reasons::home_for_jobs(key, &site.roles, site.name());
+        let remedy = reasons::home_for_jobs(key, &site.roles(), site.name());
         Err(CommandError::unsupported(format!("{cause}; {remedy}")))
     };
     for key in sources(command, context) {
-        if is_for_jobs && site.roles.is_evictable(key) {
+        if is_for_jobs && context.port.evictable.contains(key) {
             return refuse(key, EVICTED);
         }
-        if site.roles.home_of([key]) == KeyHome::Site && context.has_other_sites()? {
-            return refuse(key, cause);
+        if site.roles().home_of([key]) == KeyHome::Site {
+            if context.has_other_sites()? {
+                return refuse(key, cause);
+            }
+            let metrics = context.store.handle().metrics();
+            (site.job_databases).record_pop(context.client.database, metrics);
         }
     }
     Ok(())
@@ -56,7 +60,7 @@ fn sources<'c>(command: &'c Command, context: &Context) -> &'c [Key] {
     match &command.keys[..] {
         keys if !command.spec().has(Flags::MOVES) => keys,
         // Caches wait for a signal by a move from a list to itself, which gives no element away.
-        [source, target] if source == target && context.port.roles.is_evictable(source) => &[],
+        [source, target] if source == target && context.port.evictable.contains(source) => &[],
         keys => &keys[..1],
     }
 }

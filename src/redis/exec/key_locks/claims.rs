@@ -5,6 +5,9 @@
 //! it first uses the key, and waits only for the commands that are already running on that key. Any
 //! other command takes its key locks, and then waits while one of its keys is claimed.
 //!
+//! A command that uses all keys, such as KEYS, claims [`EVERY_KEY`]. Each other command counts as
+//! using that key too.
+//!
 //! Invariant: a command does not count as running while it waits for a claim to end, for the right
 //! to claim, or for a thread. The claiming script therefore never waits for a command that is
 //! itself waiting for the script.
@@ -17,7 +20,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
-use super::{Activity, KeyHash, KeyLockGuard, KeyLocks, Prehashed, Table};
+use super::{Activity, EVERY_KEY, KeyHash, KeyLockGuard, KeyLocks, Prehashed, Table};
 use crate::core::id::Key;
 
 /// Once a script has had the right to claim (lock) undeclared keys for this long, a waiting command
@@ -60,6 +63,8 @@ pub(super) struct Claims {
     /// For each key, the number of commands that hold the key's lock but are waiting for these
     /// claims to end.
     blocked: HashMap<KeyHash, usize, BuildHasherDefault<Prehashed>>,
+    /// The number of those commands.
+    blocked_commands: usize,
     _right: OwnedSemaphorePermit,
 }
 
@@ -72,9 +77,11 @@ impl Table {
                 queue.active += 1;
             }
         }
+        self.active += usize::from(!keys.is_empty());
         let Some(claims) = self.claims.as_mut().filter(|it| it.include_any(keys)) else {
             return Activity::Running;
         };
+        claims.blocked_commands += 1;
         for key in keys {
             *claims.blocked.entry(*key).or_default() += 1;
         }
@@ -85,6 +92,7 @@ impl Table {
         match (activity, &mut self.claims) {
             (Activity::Idle, _) => return,
             (Activity::Blocked(by), Some(claims)) if Arc::ptr_eq(by, &claims.tenure) => {
+                claims.blocked_commands -= 1;
                 for key in keys {
                     claims.blocked.entry(*key).and_modify(|it| *it -= 1);
                 }
@@ -92,6 +100,7 @@ impl Table {
             (_, Some(claims)) if claims.include_any(keys) => claims.tenure.progress.notify_one(),
             _ => {}
         }
+        self.active -= usize::from(!keys.is_empty());
         for key in keys {
             if let Some(queue) = self.queues.get_mut(key) {
                 queue.active -= 1;
@@ -106,8 +115,8 @@ impl Table {
     }
 
     /// Claims (locks) the undeclared `key` for the script of `tenure`, unless that tenure has
-    /// ended. Returns true if the script may use the key now.
-    fn claim(&mut self, key: KeyHash, tenure: &Arc<Tenure>) -> bool {
+    /// ended. `own` are the script's declared keys. Returns true if it may use the key now.
+    fn claim(&mut self, key: KeyHash, own: &[KeyHash], tenure: &Arc<Tenure>) -> bool {
         let Some(claims) = self
             .claims
             .as_mut()
@@ -120,6 +129,9 @@ impl Table {
             return true;
         }
         claims.keys.insert(key);
+        if key == EVERY_KEY {
+            return self.active <= claims.blocked_commands + usize::from(!own.is_empty());
+        }
         let blocked = claims.blocked.get(&key).copied().unwrap_or(0);
         self.queues.get(&key).is_none_or(|it| it.active == blocked)
     }
@@ -127,7 +139,7 @@ impl Table {
 
 impl Claims {
     fn include_any(&self, keys: &[KeyHash]) -> bool {
-        keys.iter().any(|it| self.keys.contains(it))
+        (keys.iter()).any(|it| self.keys.contains(it) || self.keys.contains(&EVERY_KEY))
     }
 }
 
@@ -227,11 +239,17 @@ impl KeyLockGuard<'_> {
         self.resume().await;
     }
 
+    /// True if waiting commands have revoked this command's claims.
+    pub(crate) fn has_lost_claims(&self) -> bool {
+        self.tenure.get().is_some_and(|it| it.end.is_closed())
+    }
+
     fn begin_tenure(&self, right: OwnedSemaphorePermit) {
         self.key_locks.lock().claims = Some(Claims {
             tenure: self.tenure.get_or_init(Tenure::new).clone(),
             keys: HashSet::default(),
             blocked: HashMap::default(),
+            blocked_commands: 0,
             _right: right,
         });
     }
@@ -243,7 +261,7 @@ impl KeyLockGuard<'_> {
             return;
         };
         for key in keys {
-            while !self.key_locks.lock().claim(*key, tenure) {
+            while !self.key_locks.lock().claim(*key, &self.keys, tenure) {
                 tenure.progress.notified().await;
             }
         }
@@ -284,6 +302,23 @@ mod tests {
             "the next script has overtaken the command"
         );
         assert!(later.try_resume());
+    }
+
+    #[tokio::test]
+    async fn a_claim_of_every_key_waits_for_all_running_commands_and_blocks_all_later_ones() {
+        let key_locks = KeyLocks::default();
+        let running = key_locks.join(vec![1], KeyLockKind::Shared);
+        let listing = key_locks.join(vec![2], KeyLockKind::Exclusive);
+        assert!(listing.try_take_right() && !claims(&listing, &[EVERY_KEY]));
+        let later = key_locks.join(vec![3], KeyLockKind::Shared);
+        let keyless = key_locks.join(Vec::new(), KeyLockKind::Shared);
+        assert!(!later.try_resume() && keyless.try_resume());
+        drop(running);
+        assert!(claims(&listing, &[EVERY_KEY]));
+        drop(listing);
+        assert!(later.try_resume());
+        drop(later);
+        assert_eq!(key_locks.lock().active, 0);
     }
 
     #[tokio::test]

@@ -32,6 +32,7 @@ pub(super) async fn predict_all(
     target: &Target,
     absence: Option<AdminError>,
     kept: Option<KeptKeys>,
+    spared: Option<KeptKeys>,
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
@@ -72,7 +73,11 @@ pub(super) async fn predict_all(
                 report.note_unknown_existence();
             }
             let is_new = exists != Some(true);
-            if is_new || kept.is_none() {
+            if let Some(spared) = spared.filter(|_| !is_new)
+                && let Some(refusal) = spared.refusal_if_newer(&destination, &entry).await
+            {
+                report.add(place, refusal);
+            } else if is_new || kept.is_none() {
                 report.add(
                     place,
                     ImportOutcome::Written {

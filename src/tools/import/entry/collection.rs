@@ -12,6 +12,7 @@ use serde::Deserialize;
 use super::ImportEntry;
 use crate::core::accounting::databases::REDIS_KEY_ROOT;
 use crate::core::write::boxes::is_box_name;
+use crate::core::write::decimal::Decimal;
 use crate::core::write::element::{StreamId, imported_label};
 use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
@@ -68,6 +69,17 @@ impl<'a> CollectionPart<'a> {
         }
     }
 
+    /// Returns the JSON text of this field or member in a patch, with `count` added to its number.
+    /// Returns `None` unless both are numbers that add up exactly.
+    pub(crate) fn plus(&self, count: &str, kind: CollectionType) -> Option<String> {
+        let number = |text: &str| Decimal::parse(text.trim_matches('"').as_bytes());
+        let sum = number(self.content?)?.plus(number(count)?);
+        let name = self.name;
+        let is_number = kind == CollectionType::Hash && sum.to_integer().is_some();
+        let quote = if is_number { "" } else { "\"" };
+        sum.fits().then(|| format!("{name}:{quote}{sum}{quote}"))
+    }
+
     /// Returns the bytes that this field or member takes in a patch, including a comma.
     fn bytes(&self) -> usize {
         self.name.len() + self.content.map_or(0, |it| it.len() + 1) + 1
@@ -82,6 +94,11 @@ impl<'a> CollectionPart<'a> {
         let field = self.label().zip(self.content);
         field.is_some_and(|(label, it)| Score::of_field(label.as_bytes(), it.as_bytes()).is_some())
     }
+}
+
+fn stream_label(entry: CollectionPart<'_>) -> Option<Arc<str>> {
+    let id = StreamId::parse(entry.label()?.as_bytes(), 0)?;
+    Some(id.imported_label(entry.content?))
 }
 
 /// The value of a Redis hash, set, sorted set, list or stream that can be written by patches alone,
@@ -148,6 +165,16 @@ impl<'a> Collection<'a> {
         })
     }
 
+    /// Returns the label under which an import stores the first field, member or element.
+    pub(crate) fn first_label(self) -> Option<Arc<str>> {
+        let first = parts(self.json).find(|it| it.content != Some("null"));
+        match self.kind {
+            CollectionType::List => Some(imported_label(0)),
+            CollectionType::Stream => stream_label(first?),
+            _ => first?.label().map(Arc::from),
+        }
+    }
+
     /// Returns the label under which an import stores the last element of a list or a stream.
     /// Returns `None` for a stream without entries, and for the other types.
     pub(crate) fn last_element_label(self) -> Option<Arc<str>> {
@@ -155,9 +182,7 @@ impl<'a> Collection<'a> {
             CollectionType::List => Some(imported_label(u32::try_from(self.count - 1).ok()?)),
             CollectionType::Stream => {
                 let entries = parts(self.json).filter(|it| it.content != Some("null"));
-                let last = entries.last()?;
-                let id = StreamId::parse(last.label()?.as_bytes(), 0)?;
-                Some(id.imported_label(last.content?))
+                stream_label(entries.last()?)
             }
             CollectionType::Hash | CollectionType::Set | CollectionType::SortedSet => None,
         }

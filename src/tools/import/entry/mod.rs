@@ -18,6 +18,7 @@ use crate::core::id::Key;
 use crate::core::write::Value;
 use crate::core::write::patch::ReservedId;
 use crate::encoding::{EncodingError, check_utf8};
+use crate::spelling::is_same_word;
 use crate::tools::export_format::{Marker, WARNINGS_MEMBER};
 
 /// The longest time to live that a replica accepts, in seconds: 100 years.
@@ -38,15 +39,36 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// True if `name` is a known JSON member of an entry in this format.
-    fn knows(self, name: &str) -> bool {
+    /// Returns the names of the JSON members of an entry in this format.
+    fn names(self) -> impl Iterator<Item = &'static str> {
         let own: &[&str] = match self {
             Self::Causet => &["ids", "redis-type", WARNINGS_MEMBER],
             Self::Etcd => &["create_revision", "mod_revision", "version", "lease"],
             Self::Consul => &["flags", "namespace", "partition"],
             Self::WorkersKv => &WORKERS_KV_MEMBERS,
         };
-        ["key", "value", "ttl", "expires"].contains(&name) || own.contains(&name)
+        ["key", "value", "ttl", "expires"]
+            .iter()
+            .chain(own)
+            .copied()
+    }
+
+    fn knows(self, name: &str) -> bool {
+        self.names().any(|it| it == name)
+    }
+
+    /// Fails if an entry has a variant of an absent member, such as `TTL`, or a PATCH's `expire`.
+    /// Ignoring either would keep a key for ever.
+    fn check_spelling(self, members: &Members<'_>) -> Result<(), String> {
+        let is_given = |name: &str| members.find(name).any(|it| it != "null");
+        for wrong in members.others(|it| self.knows(it) || !is_given(it)) {
+            let meant = self.names().find(|it| is_same_word(it, &wrong));
+            let meant = meant.or(is_same_word(&wrong, "expire").then_some("ttl"));
+            if let Some(right) = meant.filter(|it| !is_given(it)) {
+                return Err(format!("unknown member {wrong:?}; did you mean {right:?}?"));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -183,6 +205,7 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
     if Key::new(key).is_none() {
         return Err(format!("a key has 1 to {} characters", Key::MAX_CHARS));
     }
+    format.check_spelling(members)?;
     // A key with an etcd lease is refused. Imported without the lease, a lock or a service
     // registration would never expire.
     if format == Format::Etcd && members.is_set("lease") {

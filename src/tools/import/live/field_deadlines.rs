@@ -1,7 +1,7 @@
 //! Finds the Redis hashes that have per-field TTLs, so that the report can name them. causet does
 //! not support per-field TTLs, so the copy loses these TTLs.
 //!
-//! INFO counts such hashes, but no command lists them. The search asks for the deadlines of some
+//! INFO counts such hashes, but no command lists them. The search asks for the deadlines of all
 //! fields of each hash, and ends when it has enough names for the report.
 
 use redis_client::pipe;
@@ -12,10 +12,9 @@ use super::source::keys::NameScan;
 use super::tally::{NAMED_MAX, Omission, Omissions};
 use crate::core::request::RedisType;
 
-/// The number of keys that each SCAN examines. About `FIELDS_PER_HASH` fields of each hash are
-/// checked for a TTL.
+/// The number of keys that each SCAN examines, and of fields that each HSCAN does.
 const HASHES_AT_ONCE: usize = 100;
-const FIELDS_PER_HASH: usize = 20;
+const FIELDS_AT_ONCE: usize = 200;
 
 const WITHOUT_FIELD_TTLS: Omission<'_> =
     Omission::Inexact("copied without the TTLs of single fields, which causet lacks");
@@ -57,32 +56,42 @@ pub(super) async fn report(
     Ok(())
 }
 
-/// Returns those of `hashes` in which a sampled field has a TTL. A hash that changes meanwhile may
-/// get an error reply, and is then left out.
-async fn with_deadlines(source: &Source, mut hashes: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, String> {
-    let mut commands = pipe();
-    for name in &hashes {
-        commands
-            .cmd("HSCAN")
-            .arg(name)
-            .arg(&["0", "NOVALUES", "COUNT"])
-            .arg(FIELDS_PER_HASH);
+/// Returns those of `hashes` in which a field has a TTL. A hash that changes meanwhile may get an
+/// error reply, and is then left out.
+async fn with_deadlines(source: &Source, hashes: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, String> {
+    let mut found = Vec::new();
+    let mut unfinished: Vec<_> = hashes.into_iter().map(|name| (name, 0_u64)).collect();
+    while !unfinished.is_empty() {
+        let mut commands = pipe();
+        for (name, cursor) in &unfinished {
+            commands
+                .cmd("HSCAN")
+                .arg(name)
+                .arg(cursor)
+                .arg(&["NOVALUES", "COUNT"])
+                .arg(FIELDS_AT_ONCE);
+        }
+        let mut replies = source.query_all(&commands).await?;
+        commands.clear();
+        for (name, cursor) in &mut unfinished {
+            let (next, fields): (u64, Vec<Vec<u8>>) = replies.take().unwrap_or_default();
+            *cursor = next;
+            commands
+                .cmd("HPTTL")
+                .arg(&*name)
+                .arg("FIELDS")
+                .arg(fields.len())
+                .arg(fields);
+        }
+        let mut replies = source.query_all(&commands).await?;
+        for (name, cursor) in std::mem::take(&mut unfinished) {
+            let ttls_ms: Vec<i64> = replies.take().unwrap_or_default();
+            if ttls_ms.iter().any(|it| *it >= 0) {
+                found.push(name);
+            } else if cursor != 0 {
+                unfinished.push((name, cursor));
+            }
+        }
     }
-    let mut replies = source.query_all(&commands).await?;
-    commands.clear();
-    for name in &hashes {
-        let (_, fields): (u64, Vec<Vec<u8>>) = replies.take().unwrap_or_default();
-        commands
-            .cmd("HPTTL")
-            .arg(name)
-            .arg("FIELDS")
-            .arg(fields.len())
-            .arg(fields);
-    }
-    let mut replies = source.query_all(&commands).await?;
-    hashes.retain(|_| {
-        let ttls_ms: Vec<i64> = replies.take().unwrap_or_default();
-        ttls_ms.iter().any(|it| *it >= 0)
-    });
-    Ok(hashes)
+    Ok(found)
 }

@@ -27,7 +27,7 @@ mod record;
 mod source;
 mod tally;
 
-pub(crate) use self::dry_run::assess;
+pub(crate) use self::dry_run::{assess, shows_sorted_queue};
 pub(crate) use self::filter::KeyFilter;
 pub(crate) use self::options::{CopyOptions, Deletion};
 pub(crate) use self::pass::copy;

@@ -11,6 +11,7 @@ use crate::core::request::batch::BATCH_MAX;
 use crate::tools::admin::Patience;
 use crate::tools::import::destination::Destination;
 use crate::tools::import::entry::ImportEntry;
+use crate::tools::import::entry::collection::Collection;
 use crate::tools::import::input::records::Place;
 use crate::tools::import::plan::pending::remaining_s;
 use crate::tools::import::report::ImportOutcome;
@@ -75,8 +76,12 @@ struct EntryResult {
 
 /// Sends `batch` once, and returns the entries that it did not write in [`Written::left`]. Fails
 /// only if the request gets no response and has already taken longer than the retry limit of a
-/// single PUT.
-pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Place, String)> {
+/// single PUT. With `spares_collections`, it replaces no Redis collection that exists.
+pub(super) async fn write(
+    to: &Destination,
+    batch: Batch,
+    spares_collections: bool,
+) -> Result<Written, (Place, String)> {
     let Destination { client, node, .. } = to;
     let mut written = Written::default();
     let mut sent = Vec::new();
@@ -88,7 +93,8 @@ pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Pl
             Some(..=0.0) => written.outcomes.push((place, ImportOutcome::Expired)),
             ttl_s => {
                 body.push_str(if sent.is_empty() { "" } else { "," });
-                push_write(&mut body, &entry, ttl_s, to.only_missing);
+                let is_spared = spares_collections && Collection::of(&entry).is_some();
+                push_write(&mut body, &entry, ttl_s, to.only_missing || is_spared);
                 sent.push((place, entry));
             }
         }

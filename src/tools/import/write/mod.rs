@@ -39,10 +39,12 @@ const IN_FLIGHT_MAX_BYTES: usize = 4 << 20;
 /// The largest value that is sent in a batch. A larger value gains nothing from batching.
 const BATCHED_VALUE_MAX_BYTES: usize = 32 << 10;
 
-/// Writes all pending entries. Fails if the cluster stops accepting them.
+/// Writes all pending entries. With `spared`, newer collections are not replaced. Fails if the
+/// cluster stops accepting them.
 pub(super) async fn write_all(
     target: &Target,
     kept: Option<KeptKeys>,
+    spared: Option<KeptKeys>,
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
@@ -55,6 +57,7 @@ pub(super) async fn write_all(
             body_bytes: Rc::new(Limit::unknown(Quantity::BodyBytes).into()),
         },
         kept,
+        spared,
         tasks: JoinSet::new(),
         load: Load::default(),
     };
@@ -112,6 +115,8 @@ struct Writes {
     destination: Destination,
     /// The treatment of keys that already exist. `None` if such keys are overwritten.
     kept: Option<KeptKeys>,
+    /// Set if keys are overwritten, apart from the collections that are newer than the export.
+    spared: Option<KeptKeys>,
     tasks: JoinSet<(Load, Result<Written, Stop>)>,
     load: Load,
 }
@@ -124,8 +129,12 @@ impl Writes {
     fn start_put(&mut self, place: Place, entry: ImportEntry) {
         let destination = self.destination.clone();
         let bytes = entry.value.len();
+        let spared = self.spared;
         self.start(Load { requests: 1, bytes }, async move {
-            let outcome = restore::write(&destination, &entry).await;
+            let outcome = match spared {
+                Some(it) => Box::pin(it.write_unless_newer(&destination, &entry)).await,
+                None => restore::write(&destination, &entry).await,
+            };
             let mut written = Written::default();
             match outcome.map_err(|reason| (place, reason))? {
                 ImportOutcome::Kept => written.kept.push((place, entry)),
@@ -145,10 +154,10 @@ impl Writes {
             requests: BATCH_SHARE,
             bytes: batch.bytes(),
         };
-        self.start(
-            load,
-            async move { batches::write(&destination, batch).await },
-        );
+        let spares_collections = self.spared.is_some();
+        self.start(load, async move {
+            batches::write(&destination, batch, spares_collections).await
+        });
     }
 
     fn start(

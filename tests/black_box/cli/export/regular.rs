@@ -114,3 +114,33 @@ fn a_directory_keeps_the_last_exports_and_the_last_one_from_before_an_outage() {
         json!(["k"])
     );
 }
+
+#[test]
+fn the_last_export_stays_if_the_whole_cluster_has_lost_its_data() {
+    let [data, backups] = [(); 2].map(|()| temp_dir());
+    let directory = path_in(&data, "data");
+    let builder = Replica::builder().settings(&[("data-dir", &directory)]);
+    let mut node = builder.start();
+    let export = |node: &Replica, key| {
+        node.create(key, "1");
+        let arguments = ["export", "--directory", &path_in(&backups, ""), "--keep=1"];
+        node.cli(&arguments).expect_code(0)
+    };
+    export(&node, "first");
+    node.stop();
+    node.restart();
+    node.await_ready();
+    let good = export(&node, "second").stdout;
+    assert_eq!(fs::read_dir(backups.path()).unwrap().count(), 1);
+
+    node.stop();
+    fs::remove_dir_all(&directory).unwrap();
+    node.restart();
+    node.await_ready();
+    let kept = good.trim().replace(".jsonl", "-before-loss.jsonl");
+    assert!(export(&node, "third").stderr.contains(&kept));
+    assert!(!export(&node, "fourth").stderr.contains("warning"));
+    assert_eq!(fs::read_dir(backups.path()).unwrap().count(), 2);
+    let keys = restored(&fs::read_to_string(kept).unwrap()).0;
+    assert_eq!(keys, json!(["first", "second"]));
+}

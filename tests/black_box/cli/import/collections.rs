@@ -76,9 +76,9 @@ fn collections_replace_their_keys_in_all_shards_and_keep_their_deadlines() {
     cluster.await_convergence(TIMEOUT);
     fill(target, PARTS..PARTS + 1);
     Client::of(target).expect("SETEX set 900 text", "OK");
-    let output = import(target, &["--dry-run"], &backup).expect_code(0);
+    let output = import(target, &["--dry-run", "--overwrite"], &backup).expect_code(0);
     assert_says(&output, "dry run: 3 existing keys would be overwritten");
-    let output = import(target, &[], backup.repeat(2)).expect_code(0);
+    let output = import(target, &["--overwrite"], backup.repeat(2)).expect_code(0);
     assert_says(&output, "0 keys created, 6 replaced");
     cluster.await_convergence(TIMEOUT);
     assert_restored(target, &source);
@@ -141,7 +141,7 @@ fn a_merge_names_the_lists_and_streams_that_clients_have_created_since_the_backu
     client.run_all(["RPUSH jobs c", "XADD log 2-1 f c", "SADD other c"]);
     let before = contents(&target);
     for flags in [&[&MERGE[..], &["--dry-run"]].concat(), &MERGE[..]] {
-        let output = import(&target, flags, &backup).expect_code(0);
+        let output = import(&target, flags, &backup).expect_code(1);
         for key in ["jobs", "log", "other"] {
             assert_says(&output, &format!(r#""redis/0/{key}": kept, but it was"#));
         }

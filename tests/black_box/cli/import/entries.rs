@@ -179,3 +179,17 @@ fn a_dry_run_without_a_cluster_assumes_the_default_limits() {
     assert_says(&output, "line 1: key");
     assert_says(&output, "1 keys would be written, 2 lines refused");
 }
+
+#[test]
+fn an_entry_with_a_misspelled_lifetime_fails_the_import() {
+    let replica = Replica::start();
+    let input =
+        ["TTL", "Expires", "expire"].map(|it| format!(r#"{{"key":"k","value":1,"{it}":9}}"#));
+    let command = replica.cli_command(&["import"]);
+    let output = run_piped(command, input.join("\n"));
+    assert_eq!(
+        output.expect_code(1).stderr.matches("did you mean").count(),
+        3
+    );
+    replica.fetch("/kvs/k").expect_status(404);
+}

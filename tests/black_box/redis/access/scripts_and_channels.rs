@@ -24,9 +24,10 @@ fn a_script_needs_its_own_grant_and_those_of_each_call() {
     let credentials = Credentials::new();
     // A script that uses the global key `k` must declare some global key.
     let tokens = add_tokens(&credentials, &["--script", "--read", "redis/0/k2"]);
+    let lacking = credentials.add_token("lacking", &["--admin", "--read-all", "--write", "redis/"]);
     let cluster = secured_site(&credentials, &credentials);
     for node in cluster.iter() {
-        let mut admin = Client::of(node);
+        let mut admin = holder(node, &lacking);
         for command in FOR_SCRIPTS.split("; ") {
             admin.expect(command, "-NOPERM");
             admin.expect_all(&[

@@ -58,7 +58,52 @@ const SORTED_SETS: Family = Family {
 /// A DEL of a set that its connection has just listed.
 pub(super) const LISTED_DELETE: &str = "SMEMBERS k; DEL k";
 
-const FAMILIES: [Family; 14] = [
+const FAMILIES: [Family; 19] = [
+    // The first four collect a key that has no TTL.
+    Family {
+        database: LASTING,
+        starts: &["", "INCR k", "SET k 5"],
+        commands: &[
+            "INCRBY k $n",
+            "INCRBY k $n",
+            "INCRBYFLOAT k $n",
+            "GETDEL k",
+            "GETSET k 0",
+            "MULTI; GET k; DEL k; EXEC",
+            "MULTI; GET k; SET k 0; EXEC",
+        ],
+    },
+    Family {
+        database: LASTING,
+        starts: &["", "HINCRBY k f 1", "HSET new f 1; RENAME new k"],
+        commands: &[
+            "HINCRBY k f $n",
+            "HINCRBY k f $n",
+            "HINCRBY k $v $n",
+            "MULTI; HGETALL k; DEL k; EXEC",
+            "MULTI; RENAME k collected; DEL collected; EXEC",
+        ],
+    },
+    Family {
+        database: LASTING,
+        starts: &["", "ZINCRBY k 1 a", "ZADD new 1 a; RENAME new k"],
+        commands: &[
+            "ZINCRBY k $n a",
+            "ZINCRBY k $n $v",
+            "MULTI; ZSCORE k a; DEL k; EXEC",
+            "MULTI; RENAME k collected; DEL collected; EXEC",
+        ],
+    },
+    Family {
+        database: LASTING,
+        starts: &["", "RPUSH k old"],
+        commands: &[
+            "RPUSH k $v",
+            "RPUSH k $v",
+            "MULTI; LRANGE k 0 -1; DEL k; EXEC",
+            "MULTI; RENAME k collected; DEL collected; EXEC",
+        ],
+    },
     Family {
         database: LASTING,
         // RENAME writes a whole value, as an import does.
@@ -126,6 +171,11 @@ const FAMILIES: [Family; 14] = [
     Family {
         database: CACHE,
         ..STRINGS
+    },
+    Family {
+        database: LASTING,
+        starts: &["SETEX k 9000 1", "SETEX k 9000 old"],
+        commands: &["SETEX k $t $n", "SETEX k $t $v", "EXPIRE k $t", "DEL k"],
     },
     Family {
         database: LASTING,
@@ -219,6 +269,7 @@ impl KeyState {
             "HGETALL k",
             "SMEMBERS k",
             "ZRANGE k 0 -1 WITHSCORES",
+            "LRANGE k 0 -1",
         ];
         let replies = client.pipeline(
             commands
@@ -236,7 +287,7 @@ impl KeyState {
                 "{error}"
             );
         }
-        let [kind, ttl, string, hash, set, sorted_set] = replies.last_chunk().unwrap();
+        let [kind, ttl, string, hash, set, sorted_set, list] = replies.last_chunk().unwrap();
         let sorted = |reply: &Reply, width| {
             let words: Vec<_> = reply.items().iter().map(Reply::to_string).collect();
             let mut parts: Vec<_> = words.chunks(width).collect();
@@ -248,6 +299,7 @@ impl KeyState {
             b"hash" => Some(sorted(hash, 2)),
             b"set" => Some(sorted(set, 1)),
             b"zset" => Some(sorted_set.to_string().replace(['[', ']'], "")),
+            b"list" => Some(list.to_string()),
             _ => Some(string.to_string()),
         };
         Self {

@@ -30,7 +30,7 @@ pub(super) enum Class {
     /// The DEL of a listed set becomes the SREM of the members that its site has seen, and an EXPIRE of
     /// the emptied set is left out.
     ListedDelete,
-    /// An increment is left out if it continues a share that the other site's reset has ended.
+    /// An increment is left out if it continues a share that the other site's DEL has ended.
     EndedShare,
     /// The TTL may be that of the last EXPIRE, although a share outlasts the other site's reset.
     UnseenShare,
@@ -186,11 +186,11 @@ impl Case {
         }
     }
 
-    /// A DEL ends the shares that began before it, and any reset those from before the cut.
+    /// A DEL ends the shares that began before it.
     fn continues_ended_share(&self, index: usize) -> bool {
         let site = self.steps[index].site;
         let mut has_share = site == EAST && self.start.iter().any(|it| adds_share(it));
-        let mut is_ended = has_share && self.steps_at(1 - site).any(Step::resets_part);
+        let mut is_ended = false;
         for step in &self.steps[..index] {
             let deletes = step.word(0) == "DEL";
             if step.site != site {

@@ -1,9 +1,11 @@
 //! `--dry-run` tells whether a move will work.
 
+use std::fs;
+
 use super::{Move, assert_has, call_all, fill_mixed};
 use crate::redis::queues::two_sites;
 use crate::redis::reference::RedisServer;
-use crate::support::files::path_in;
+use crate::support::files::{path_in, temp_dir};
 use crate::support::process::run;
 use crate::support::redis::{self, Client};
 use crate::support::{causet, ports};
@@ -36,7 +38,7 @@ fn it_lists_refused_commands_flags_and_memory_without_a_cluster() {
             &[
                 "database 0: 1 key",
                 "--redis-site",
-                "--redis-sessions redis/0/",
+                r#"0 = "sessions""#,
                 "256 MiB for each node",
                 "by ZREM",
                 "by RENAME",
@@ -48,7 +50,7 @@ fn it_lists_refused_commands_flags_and_memory_without_a_cluster() {
     client.expect("HINCRBY h f 1", "1");
     assert_has(&check(0), &["HINCRBY"]);
     client.run_all(["LPUSH jobs a b", "RPOP jobs"]);
-    assert_has(&check(0), &["--redis-home east=redis/0/"]);
+    assert_has(&check(0), &[r#"0 = "queue:east""#]);
     client.run_all([
         "XGROUP CREATE log one $ MKSTREAM",
         "XGROUP CREATE log two $",
@@ -169,6 +171,36 @@ fn nodes_with_the_advised_flags_take_logins_in_a_full_store_and_hand_out_jobs() 
 }
 
 #[test]
+fn the_advised_lines_fit_the_file_of_init_and_cover_queues_in_sorted_sets() {
+    let Some(server) = RedisServer::start(&[]) else {
+        return;
+    };
+    let mut client = server.client();
+    client.run_all(["ZADD scores 1 ann", "SELECT 2", "ZADD arq:queue 1 job"]);
+    call_all(&mut client, &[vec![b"SET", b"large", &vec![b'x'; 9 << 20]]]);
+    let report = report_on(&server.url());
+    let (_, rest) = report.split_once("\nLines for causet.toml\n").unwrap();
+    let advised = rest.split("\n\n").next().unwrap();
+    let (limits, table) = advised.split_once("[redis-db]").unwrap();
+
+    let dir = temp_dir();
+    let in_dir = |arguments: &str| {
+        let mut command = causet(&arguments.split(' ').collect::<Vec<_>>());
+        command.current_dir(dir.path());
+        run(command).expect_code(0).stdout
+    };
+    in_dir("init --region west=w.invalid --region east=e.invalid");
+    let path = path_in(&dir, "causet.toml");
+    let written = fs::read_to_string(&path).unwrap();
+    let (kept, _) = written.split_once("\n[redis-db]").unwrap();
+    fs::write(&path, format!("{limits}\n{kept}\n[redis-db]{table}\n")).unwrap();
+    assert_has(
+        &in_dir("replica --check --config causet.toml --socket-address w.invalid:8090"),
+        &[r#"redis-db = "2=queue:east""#, "body-max-bytes"],
+    );
+}
+
+#[test]
 fn an_empty_queue_is_found_by_its_worker_or_named_as_possible() {
     let Some(server) = RedisServer::start(&[]) else {
         return;
@@ -180,8 +212,8 @@ fn an_empty_queue_is_found_by_its_worker_or_named_as_possible() {
     assert_has(
         &report_on(&server.url()),
         &[
-            "east=redis/1/,east=redis/5/",
-            "if there is one under redis/6/",
+            "--redis-db 1=queue:east,5=queue:east",
+            "if there is one in database 6",
         ],
     );
 }

@@ -32,7 +32,7 @@ fn a_further_pass_copies_changes_and_deletes_only_on_request() {
     ]);
     it.server.client().select(5).expect("FLUSHDB", "OK");
     assert_has(
-        &it.import(&[], 0),
+        &it.import(&[], 1),
         &["10 keys copied, 13 unchanged", "keeps 3 keys"],
     );
     assert_has(&it.import(&["--delete"], 2), &["--yes"]);
@@ -353,4 +353,29 @@ mod long {
         it.import(LAST_PASS, 0);
         it.assert_equal();
     }
+}
+
+#[test]
+fn a_pass_that_leaves_a_logged_out_session_fails_and_names_the_flag() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    it.old.run_all(["SETEX ann 1000 a", "SETEX bob 1000 b"]);
+    it.import(&[], 0);
+    it.old.run_all(["DEL ann"]);
+    assert_has(&it.import(&[], 1), &["keeps 1 key", "--delete"]);
+    it.import(LAST_PASS, 0);
+    it.assert_equal();
+}
+
+#[test]
+fn a_source_that_has_lost_its_sessions_deletes_no_login() {
+    let Some(mut it) = Move::start(&[], &[("redis-db", "0=sessions")]) else {
+        return;
+    };
+    (it.old).run_all((0..20).map(|number| format!("SETEX s{number} 1000 ann")));
+    it.import(&[], 0);
+    it.old.run_all(["FLUSHDB", "SET page 1"]);
+    assert_has(&it.import(LAST_PASS, 1), &["stopped", "nearly all"]);
+    it.new.expect("DBSIZE", "20");
 }

@@ -140,6 +140,23 @@ fn valkey_is_copied_and_its_hashes_with_ttls_of_fields_are_named() {
 }
 
 #[test]
+fn one_field_with_a_ttl_in_a_large_hash_is_named_also_with_a_pattern() {
+    let Some(server) = RedisServer::start_program("valkey-server", &[]) else {
+        return;
+    };
+    let node = redis::site_node("east", &[]).start();
+    let mut old = server.client();
+    old.run_all((0..5_000).map(|it| format!("HSET app:hash f{it} 1")));
+    let expiry = old.call("HEXPIRE app:hash 5000 FIELDS 1 f7");
+    if tools::require("Valkey 9", expiry.code().is_none().then_some(())).is_none() {
+        return;
+    }
+    let import = node.cli(&["import", &server.url(), "--match", "app:*"]);
+    let named = ["1 key: copied without", r#""app:hash""#];
+    assert_has(&import.expect_code(1).stderr, &named);
+}
+
+#[test]
 fn the_redis_port_is_refused_as_the_source_and_as_the_node() {
     let Some(it) = Move::start(&[], &[]) else {
         return;

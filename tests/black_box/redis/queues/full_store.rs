@@ -46,3 +46,34 @@ fn a_worker_can_record_the_job_that_it_has_popped_but_nobody_can_push_one() {
         recorder.expect("EXISTS job celery", "0");
     }
 }
+
+#[test]
+fn records_of_delayed_jobs_are_stored_beyond_the_reserve_but_only_after_their_pops() {
+    const JOBS: usize = 600;
+    for shards in ["1", "2"] {
+        let settings = [
+            ("redis-db", "2=queue:east"),
+            ("store-max-bytes", "1000000"),
+            ("body-max-bytes", "100000"),
+            ("shard-count", shards),
+        ];
+        let cluster = redis::site(4, &settings);
+        let mut web = Client::of(&cluster[0]);
+        let [mut popper, mut recorder] = [0, 1].map(|it| Client::of(&cluster[it]).select(2));
+        let job = incompressible(700);
+        popper.run_all((0..JOBS).map(|_| format!("LPUSH celery {job}")));
+        fill(&mut web, &mut (0..));
+        // The pairs of keys fall into one shard or into both.
+        let mut record = |tag: usize| {
+            let index = format!("ZADD unacked_index{} 1 {tag:036}", tag % 7);
+            let copy = format!("HSET unacked{} {tag:036} {job}{job:.400}", tag % 5);
+            let replies = recorder.pipeline(["MULTI", &index, &copy, "EXEC"]);
+            replies[3].to_string()
+        };
+        for tag in 0..JOBS {
+            assert_eq!(popper.call("BRPOP celery 1").items().len(), 2);
+            assert_eq!(record(tag), "[1 1]", "job {tag}, {shards} shards");
+        }
+        assert!((JOBS..3 * JOBS).any(|it| record(it).contains("OOM")));
+    }
+}

@@ -232,6 +232,29 @@ fn a_write_that_waits_for_the_key_of_a_long_script_is_dropped_if_its_client_has_
 }
 
 #[test]
+fn a_write_whose_client_has_gone_is_dropped_also_on_its_way_through_two_homes() {
+    slots::HEAVY.take_slot();
+    let roles = [("redis-db", "2=queue:east")];
+    let nodes = ["east", "west", "west"].map(|it| redis::site_node(it, &roles));
+    let cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    let node = &cluster[3 - await_home_among(&cluster, &[1, 2], "site")];
+    let [mut gone, mut patient] = [(); 2].map(|()| Client::of(node).select(2));
+    let mut endless = Client::of(&cluster[0]).select(2);
+    let script = redis::encode(&["EVAL", ENDLESS_WRITER, "2", "n", "log"]);
+    endless.send(script).unwrap();
+    until(TIMEOUT, "the script has begun", || {
+        counted(&cluster[0], &["commands_total", "\"INCR\""]) > 0
+    });
+    gone.send("APPEND log gone\r\n").unwrap();
+    drop(gone);
+    patient.send("APPEND log kept\r\n").unwrap();
+    Client::of(&cluster[0]).expect("SCRIPT KILL", "OK");
+    assert!(patient.receive().unwrap().number().is_some());
+    patient.expect("GET log", "kept");
+}
+
+#[test]
 fn a_group_deletes_absent_keys_of_its_sites_queue_without_a_write() {
     let cluster = redis::site(2, &[("redis-home", "east=redis/2/")]);
     let [home] = home_first(&cluster).map(|it| &cluster[it]);

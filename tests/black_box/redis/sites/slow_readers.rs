@@ -119,3 +119,56 @@ fn a_transaction_or_script_that_has_written_goes_on_without_room_for_what_it_rea
     }
     Client::of(nodes[0]).expect("MGET a b", "[-4 4]");
 }
+
+#[test]
+fn a_reply_beyond_its_limit_stops_no_write_of_another_key_and_destroys_nothing_unread() {
+    let (cluster, _) = site_with_page();
+    for node in home_first::<2>(&cluster).map(|it| &cluster[it]) {
+        let mut client = Client::of(node);
+        for last in ["INCR b", "DEL page"] {
+            let reads = ["GET page"; 30];
+            let commands = [&["MULTI", "DECR a"][..], &reads, &[last, "EXEC"]].concat();
+            let replies = client.pipeline(commands);
+            let results = replies.last().unwrap().items();
+            assert!(results.iter().any(|it| it.code() == Some("UNSUPPORTED")));
+        }
+    }
+    let mut client = Client::of(&cluster[0]);
+    client.expect_all(&[("GET b", "2"), ("EXISTS page", "1")]);
+}
+
+#[test]
+fn transactions_and_scripts_stay_whole_while_their_own_replies_exceed_the_budget() {
+    const CLIENTS: usize = 12;
+    let (cluster, page) = site_with_page();
+    let nodes = home_first::<2>(&cluster).map(|it| &cluster[it]);
+    Client::of(nodes[0]).run_all((0..CLIENTS).map(|it| format!("COPY page own{it}")));
+    let _readers = fill_budget(nodes[0]);
+    let script = "redis.call('DECR', KEYS[1]) local page = redis.call('GET', KEYS[3]) \
+                  redis.call('INCR', KEYS[2]) return page";
+    let transfer = |number: usize| {
+        let mut client = Client::of(nodes[number % 2]);
+        let replies = client.pipeline([
+            "MULTI".to_owned(),
+            format!("DECR a{number}"),
+            format!("GET own{number}"),
+            format!("GETDEL own{number}"),
+            format!("INCR b{number}"),
+            "EXEC".to_owned(),
+        ]);
+        let results = replies[5].items();
+        assert!(
+            [1, 2]
+                .iter()
+                .all(|it| results[*it].bytes() == page.as_bytes())
+        );
+        let reply = client.eval(script, &format!("3 a{number} b{number} page"));
+        assert!(reply.bytes() == page.as_bytes());
+        client.expect(&format!("MGET a{number} b{number}"), "[-2 2]");
+    };
+    thread::scope(|scope| {
+        for number in 0..CLIENTS {
+            scope.spawn(move || transfer(number));
+        }
+    });
+}

@@ -160,7 +160,7 @@ impl Oracle<'_> {
             "wrong write for the request"
         } else if !write.has_deadline_of(request) {
             "wrong deadline"
-        } else if !self.explain(&mut reading, |found| suits(write, request, found)) {
+        } else if !self.explain(&mut reading, |found| suits(write, request, found, earlier)) {
             "wrong write for the key's state"
         } else {
             return;
@@ -218,8 +218,14 @@ impl Oracle<'_> {
     }
 }
 
-/// True if an owner that has `found` this state may make `write` for `request`.
-fn suits(write: &StringWrite<'_>, request: &Request, found: Option<&Leader<'_>>) -> bool {
+/// True if an owner that has `found` this state may make `write` for `request`. `earlier` are the
+/// key's earlier writes.
+fn suits(
+    write: &StringWrite<'_>,
+    request: &Request,
+    found: Option<&Leader<'_>>,
+    earlier: &[StringWrite<'_>],
+) -> bool {
     let options = request.write.options;
     let text = match &request.write.change {
         Change::Put(_) | Change::Delete => return true,
@@ -236,11 +242,14 @@ fn suits(write: &StringWrite<'_>, request: &Request, found: Option<&Leader<'_>>)
     };
     let is_equal = found.save.text() == text;
     let is_lasting = old_deadline_ms == NEVER && write.deadline_ms == NEVER;
-    let needs_put = is_cached(&write.recorded.key)
-        || is_lasting
-        || matches!(text, Some(Text::Integer(_))) && !is_equal;
+    let has_had_deadline = (earlier.iter())
+        .any(|it| it.id.writer == write.id.writer && it.overridden.contains(&found.incarnation));
+    let needs_put = is_cached(&write.recorded.key) || is_lasting && !has_had_deadline;
+    // The owner makes a PUT if the removal of the deadline is stable, and for a new integer until
+    // its upgrade check has passed. The history shows neither.
+    let allows_put = is_lasting || matches!(text, Some(Text::Integer(_))) && !is_equal;
     match write.form {
-        Form::Put => needs_put,
+        Form::Put => needs_put || allows_put,
         Form::Touch => !needs_put && is_equal && write.is_active_in(found.incarnation),
         _ => {
             !needs_put && write.saves(found.incarnation) && (!is_equal || options.expire.is_none())

@@ -147,7 +147,7 @@ impl<'a> StringWrite<'a> {
             Form::Put => needs_put || !has_deadline,
             Form::Creation => !needs_put && has_deadline && !request.write.options.if_exists,
             Form::Overwrite | Form::Rewrite => {
-                !needs_put && self.overridden.is_empty() == expire.is_none()
+                !is_evictable && self.overridden.is_empty() == expire.is_none()
             }
             Form::Removal => false,
         };

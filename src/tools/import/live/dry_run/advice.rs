@@ -1,14 +1,14 @@
-//! Recommends the command-line flags that causet nodes need to replace the source Redis.
+//! Recommends the settings that causet nodes need to replace the source Redis: as lines for the file
+//! of `causet init`, and as the complete flags of a node without that file.
 //!
-//! The list of flags is complete: a node can be started with exactly these flags. If the source
-//! does not show what a database is used for, the advice chooses flags that lose no session and no
-//! job.
+//! If the source does not show what a database is used for, the advice chooses settings that lose
+//! no session and no job.
 
 use std::collections::BTreeSet;
 
 use super::survey::KeySurvey;
 use crate::config::{Limits, ReplicationSettings};
-use crate::prose::pluralize;
+use crate::prose::{and_list, pluralize};
 use crate::tools::import::live::source::ServerInfo;
 
 const MIB: u64 = 1 << 20;
@@ -20,117 +20,157 @@ const WRITE_OVERHEAD_BYTES: usize = 16 << 10;
 /// The greatest value of `--body-max-bytes`.
 const BODY_MAX_BYTES: u64 = 1 << 30;
 
-/// The example name that the recommended flags use for `--redis-site`.
+/// The example name of a region.
 const SITE: &str = "east";
 
-/// The flags that a dry run recommends for the nodes, with reasons and warnings.
+/// The commands by which the source's clients have taken jobs, according to its statistics.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Pops {
+    #[default]
+    None,
+    /// Pops of lists, or writes to streams.
+    Elements,
+    /// Pops of sorted sets, and perhaps of lists too.
+    Members,
+}
+
+/// The settings that a dry run recommends for the nodes, with reasons and warnings.
 #[derive(Debug, Default)]
 pub(super) struct Advice {
-    /// Each flag with its value.
-    flags: Vec<String>,
-    reasons: Vec<String>,
-    /// The ways in which the nodes will differ from the source, even with the flags.
+    /// Each limit's name and value, and the reason for it.
+    limits: Vec<(&'static str, String, String)>,
+    /// The ways in which the nodes will differ from the source, even with these settings.
     pub(super) warnings: Vec<String>,
     /// The databases from which the nodes should evict.
     pub(super) evicting: BTreeSet<u32>,
-    /// The databases that are known to have job queues or streams.
+    /// The databases that have, or may have, job queues or streams.
     pub(super) queues: BTreeSet<u32>,
 }
 
 impl Advice {
-    /// Chooses the flags for the Redis that `info` and `keys` describe. `has_queues` is true if
-    /// that Redis has run pop commands or written to streams, which suggests job queues.
-    pub(super) fn of(info: &ServerInfo, keys: &KeySurvey, has_queues: bool) -> Self {
-        let mut advice = Self::default();
-        advice.add("redis-port", "6379", "");
-        advice.add("redis-site", SITE, "use one name for each region");
-        advice.add("data-dir", "causet-data", "use a directory for each node");
-        let reason = "commands do not wait for the disk";
-        advice.add("sync", "background", reason);
-        if has_queues {
-            advice.add_homes(keys);
-        } else {
+    /// Chooses the settings for the Redis that `info`, `keys` and `pops` describe.
+    pub(super) fn of(info: &ServerInfo, keys: &KeySurvey, pops: Pops) -> Self {
+        let mut advice = Self {
+            queues: keys.databases_with(|it| it.has_sorted_queue),
+            ..Self::default()
+        };
+        if pops == Pops::None {
             advice.warn_of_lists(keys);
+        } else {
+            advice.add_queues(keys, pops);
         }
         let policy = info.text("maxmemory_policy");
         if policy.is_empty() || info.text("maxmemory").is_empty() {
             advice.warnings.push(
                 "not examined: eviction, because INFO lacks maxmemory or its policy; if Redis \
-                 evicts keys of database N, add --redis-sessions redis/N/"
+                 evicts keys of database N, add N = \"sessions\" to [redis-db]"
                     .to_owned(),
             );
         } else if info.number("maxmemory") > 0 && policy != "noeviction" {
-            advice.add_eviction(keys, policy, has_queues);
+            advice.add_eviction(keys, policy);
         }
         advice.add_limits(info, keys);
         advice
     }
 
-    /// Returns one line with all flags, followed by lines with the reasons for the flags.
-    pub(super) fn lines(&self) -> Vec<String> {
-        let mut lines = vec![self.flags.join(" "), String::new()];
-        lines.extend(self.reasons.iter().cloned());
+    /// Returns the lines for the configuration file, with a comment above each group.
+    pub(super) fn file_lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if !self.limits.is_empty() {
+            lines.push(
+                "# Add these above the first table of the file from `causet init`.".to_owned(),
+            );
+            let limits = self.limits.iter();
+            lines.extend(
+                limits.map(|(name, value, reason)| format!("{name} = {value:?}  # {reason}")),
+            );
+        }
+        lines.push(
+            "# Replace this table, unless the applications move to its databases.".to_owned(),
+        );
+        lines.push("[redis-db]".to_owned());
+        let roles = self.roles();
+        lines
+            .extend(roles.map(|(number, role, reason)| format!("{number} = {role:?}  # {reason}")));
         lines
     }
 
-    fn add(&mut self, flag: &str, value: &str, reason: &str) {
-        self.flags.push(format!("--{flag} {value}"));
-        self.reasons
-            .extend((!reason.is_empty()).then(|| format!("--{flag}: {reason}")));
+    /// Returns the flags of a node that has no such file.
+    pub(super) fn flags(&self) -> String {
+        let common = format!(
+            "--redis-port 6379 --redis-site {SITE} --data-dir causet-data --sync background"
+        );
+        let roles = self
+            .roles()
+            .map(|(number, role, _)| format!("{number}={role}"));
+        let roles = roles.collect::<Vec<_>>().join(",");
+        let roles = (!roles.is_empty()).then(|| format!("--redis-db {roles}"));
+        let limits = (self.limits.iter()).map(|(name, value, _)| format!("--{name} {value}"));
+        let flags = std::iter::once(common).chain(roles).chain(limits);
+        flags.collect::<Vec<_>>().join(" ")
     }
 
-    /// Adds `--redis-home`, which assigns the databases with job queues to one site. An empty queue
-    /// has no key, so its database may be unknown; the advice then has a warning.
-    fn add_homes(&mut self, keys: &KeySurvey) {
-        let found = keys.databases.iter().filter(|(_, it)| it.has_elements);
-        self.queues = found.map(|(number, _)| *number).collect();
+    /// Iterates over the databases that need a role, each with that role and the reason.
+    fn roles(&self) -> impl Iterator<Item = (u32, String, &'static str)> {
+        self.queues.union(&self.evicting).map(|&number| {
+            if self.queues.contains(&number) {
+                let reason =
+                    "name the region of the workers; each further one needs its own database";
+                (number, format!("queue:{SITE}"), reason)
+            } else {
+                let reason = "Redis evicts these keys; if none is a session, write \"cache\"";
+                (number, "sessions".to_owned(), reason)
+            }
+        })
+    }
+
+    /// Finds the databases with job queues. An empty queue has no key, so its database may be
+    /// unknown; the advice then has a warning.
+    fn add_queues(&mut self, keys: &KeySurvey, pops: Pops) {
+        let found = keys
+            .databases_with(|it| it.has_elements || pops == Pops::Members && it.has_sorted_sets);
+        self.queues.extend(found);
         self.queues.extend(keys.only_database);
         self.queues.extend(&keys.with_workers);
-        let homes = if self.queues.is_empty() {
+        let others = &keys.databases_with(|_| true) - &self.queues;
+        if self.queues.is_empty() {
+            self.queues = others;
+            self.queues.insert(0);
+            self.warnings.push(
+                "the applications use job queues, but all are empty, so each database in use gets \
+                 the role queue; give that role to the database with the queues, and to no other"
+                    .to_owned(),
+            );
+        } else if !others.is_empty() {
             self.warnings.push(format!(
-                "the applications use job queues, but all are empty, so the flags give every \
-                 database one home; narrow that to --redis-home {SITE}=redis/N/, where N has \
-                 the queues"
+                "an empty queue without a connected worker cannot be found; if there is one in \
+                 database {}, give that the role queue, or several regions refuse its pops",
+                and_list(others)
             ));
-            format!("{SITE}=redis/")
-        } else {
-            let others = keys.databases.keys().filter(|it| !self.queues.contains(it));
-            let others = prefixes(&others.copied().collect(), "");
-            if !others.is_empty() {
-                self.warnings.push(format!(
-                    "an empty queue without a connected worker cannot be found; if there is one \
-                     under {others}, add its prefix to --redis-home, or its pops will be refused"
-                ));
-            }
-            prefixes(&self.queues, &format!("{SITE}="))
-        };
-        let reason = "job queues and streams need one home; give each further region a database \
-            of its own";
-        self.add("redis-home", &homes, reason);
+        }
     }
 
     /// Warns that lists and streams may be job queues even though Redis' statistics show no pop
     /// command. Redis may have restarted since the workers last ran.
     fn warn_of_lists(&mut self, keys: &KeySurvey) {
-        let found = keys.databases.iter().filter(|(_, it)| it.has_elements);
-        let homes = prefixes(&found.map(|it| *it.0).collect(), &format!("{SITE}="));
-        if !homes.is_empty() {
+        let found = &keys.databases_with(|it| it.has_elements) - &self.queues;
+        if !found.is_empty() {
+            let lines = and_list(found.iter().map(|it| format!("{it} = \"queue:{SITE}\"")));
             self.warnings.push(format!(
                 "Redis has lists or streams, but has counted no pop; if they are job queues, add \
-                 --redis-home {homes}"
+                 {lines} to [redis-db]"
             ));
         }
     }
 
-    fn add_eviction(&mut self, keys: &KeySurvey, policy: &str, has_queues: bool) {
+    fn add_eviction(&mut self, keys: &KeySurvey, policy: &str) {
         let mut used: BTreeSet<u32> = keys.databases.keys().copied().collect();
         if used.is_empty() {
             used.insert(keys.only_database.unwrap_or(0));
         }
         for number in used {
             let lasting = keys.databases.get(&number).map_or(0, |it| it.lasting_keys);
-            let obstacle = if has_queues && self.queues.is_empty() || self.queues.contains(&number)
-            {
+            let obstacle = if self.queues.contains(&number) {
                 "it may hold job queues, which must not be evicted".to_owned()
             } else if lasting > 0 && policy.starts_with("volatile") {
                 let keys = pluralize(lasting, "key");
@@ -140,18 +180,16 @@ impl Advice {
                 continue;
             };
             self.warnings.push(format!(
-                "Redis evicts ({policy}), but the flags evict nothing from database {number}, \
+                "Redis evicts ({policy}), but the settings evict nothing from database {number}, \
                  because {obstacle}; if its keys fill the store, writes and logins are refused, so \
-                 give the cache a database of its own, and add --evict redis/N/ for that"
+                 give the cache a database of its own, with the role cache"
             ));
         }
-        if !self.evicting.is_empty() {
-            let reason = format!(
-                "Redis evicts ({policy}), and the keys may include sessions; for a database that \
-                 holds only a cache, use --evict in its place"
-            );
-            self.add("redis-sessions", &prefixes(&self.evicting, ""), &reason);
-        }
+    }
+
+    fn add(&mut self, name: &'static str, value: &str, reason: &str) {
+        self.limits
+            .push((name, value.to_owned(), reason.to_owned()));
     }
 
     fn add_limits(&mut self, info: &ServerInfo, keys: &KeySurvey) {
@@ -176,11 +214,6 @@ impl Advice {
             self.add("connections-max", &(2 * clients).to_string(), &reason);
         }
     }
-}
-
-fn prefixes(databases: &BTreeSet<u32>, lead: &str) -> String {
-    let prefixes = databases.iter().map(|it| format!("{lead}redis/{it}/"));
-    prefixes.collect::<Vec<_>>().join(",")
 }
 
 /// Returns the `--body-max-bytes` that the largest value needs, or `None` if the default suffices.
@@ -213,8 +246,16 @@ mod tests {
     /// Returns the advice, and the settings of a node that follows it.
     fn follow(policy: &str, keys: &KeySurvey, has_queues: bool) -> (Advice, Settings) {
         let info = ServerInfo::parse(&format!("maxmemory:1000\nmaxmemory_policy:{policy}"));
-        let advice = Advice::of(&info, keys, has_queues);
-        let line = format!("--socket-address 10.0.0.1:1 {}", advice.lines()[0]);
+        let advice = Advice::of(
+            &info,
+            keys,
+            if has_queues {
+                Pops::Elements
+            } else {
+                Pops::None
+            },
+        );
+        let line = format!("--socket-address 10.0.0.1:1 {}", advice.flags());
         let words: Vec<_> = line.split(' ').collect();
         let given = words.chunks(2).map(|pair| {
             let setting = SETTINGS.iter().find(|it| it.flag == &pair[0][2..]).unwrap();
@@ -242,11 +283,13 @@ mod tests {
     }
 
     #[test]
-    fn empty_queues_have_a_home_in_any_database() {
-        let (advice, settings) = follow("allkeys-lru", &KeySurvey::default(), true);
+    fn empty_queues_have_a_home_in_any_database_in_use() {
+        let mut keys = survey();
+        keys.databases.remove(&2);
+        let (advice, settings) = follow("allkeys-lru", &keys, true);
         assert_eq!(
-            settings.redis_home.names().collect::<String>(),
-            "east=redis/"
+            settings.redis_home.names().collect::<Vec<_>>(),
+            ["east=redis/0/", "east=redis/1/"]
         );
         assert!(settings.evict.is_empty());
         assert!(advice.warnings[0].contains("all are empty"));

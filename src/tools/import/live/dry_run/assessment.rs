@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::advice::{Advice, raised_body_bytes};
+use super::advice::{Advice, Pops, raised_body_bytes};
 use super::survey::KeySurvey;
 use crate::prose::{and_list, format_bytes, format_duration, pluralize};
 use crate::redis::CommandSupport;
@@ -14,7 +14,7 @@ use crate::tools::import::live::source::ServerInfo;
 const SINGLE_REDIS_HABITS: [&str; 5] = [
     "these patterns are safe with one Redis, but go wrong in two regions:",
     "  workers of both regions take jobs from a sorted set by ZREM, as arq does: some run twice",
-    "  one region collects the counts of both by RENAME: some are lost",
+    "  both regions collect the same counts by RENAME or GETDEL: some count twice",
     "  workers take jobs by ZPOPMIN, or batches by LRANGE and LTRIM: those commands are refused",
     "give such keys one home, in a database with the role queue or global",
 ];
@@ -62,8 +62,12 @@ impl Assessment {
         let commands = UsedCommands::of(&source.statistics);
         report.add_keys(keys);
         report.add_commands(source, &commands);
-        let advice = Advice::of(&source.info, keys, commands.has_queues);
-        let mut flags = advice.lines();
+        let advice = Advice::of(&source.info, keys, commands.pops);
+        report.section("Lines for causet.toml", advice.file_lines(), false);
+        let mut flags = vec![
+            advice.flags(),
+            "these are for a node without that file".to_owned(),
+        ];
         if commands.has_scripts {
             flags.push("with tokens, the applications need the grant `script`".to_owned());
         }
@@ -92,7 +96,7 @@ impl Assessment {
         let verdict = if self.has_obstacles() {
             format!("The move needs changes: see {}.", and_list(&self.obstacles))
         } else {
-            "With these flags, causet has the keys' types, and serves the applications' commands."
+            "With these settings, causet has the keys' types, and serves the applications' commands."
                 .to_owned()
         };
         format!(
@@ -196,7 +200,7 @@ struct UsedCommands {
     /// The commands that causet refuses, by the reason for the refusal.
     refused: BTreeMap<&'static str, Vec<String>>,
     has_scripts: bool,
-    has_queues: bool,
+    pops: Pops,
 }
 
 impl UsedCommands {
@@ -206,7 +210,14 @@ impl UsedCommands {
             let counted = format!("{name} ({})", pluralize(calls, "call"));
             let support = CommandSupport::of(&name);
             used.has_scripts |= support == CommandSupport::Script;
-            used.has_queues |= support == CommandSupport::Queue;
+            if support == CommandSupport::Queue {
+                let pops = if name.contains('Z') {
+                    Pops::Members
+                } else {
+                    Pops::Elements
+                };
+                used.pops = used.pops.max(pops);
+            }
             match support {
                 CommandSupport::Served | CommandSupport::Script | CommandSupport::Queue => {
                     used.served.push(name);
@@ -249,7 +260,7 @@ fn unexamined(source: &SourceFacts, keys: &KeySurvey, commands: &UsedCommands) -
 }
 
 /// Returns a warning for each way in which the running cluster's settings differ from the
-/// recommended flags.
+/// recommended ones.
 fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<String> {
     // If `store_limit` is `None`, the token lacks the grant `monitor`, so the cluster's settings
     // are unknown too.
@@ -278,7 +289,7 @@ fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<
     for &number in lasting.filter(|it| !advice.queues.contains(it)) {
         lines.extend(covers(evictable_prefixes, number).then(|| {
             format!(
-                "the cluster evicts from database {number}, which the flags would not; if that \
+                "the cluster evicts from database {number}, which these settings would not; if that \
                  holds sessions, they can be evicted"
             )
         }));
@@ -290,8 +301,8 @@ fn departures(cluster: &ClusterFacts, keys: &KeySurvey, advice: &Advice) -> Vec<
             ));
         } else if !has_one_site && !covers(queue_prefixes, number) {
             lines.push(format!(
-                "the cluster's --redis-home and --redis-global do not cover database {number}, so \
-                 it refuses the pops of queues there, unless a narrower prefix covers them"
+                "the cluster's queues and global keys do not cover database {number}, so it \
+                 refuses the pops of queues there, unless a narrower prefix covers them"
             ));
         }
     }

@@ -11,6 +11,7 @@ use redis_client::cmd;
 
 use self::assessment::{Assessment, ClusterFacts, SourceFacts};
 use self::survey::KeySurvey;
+pub(crate) use self::survey::shows_sorted_queue;
 use super::options::CopyOptions;
 use super::readiness;
 use super::source::Source;

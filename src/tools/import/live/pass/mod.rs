@@ -34,10 +34,13 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
     check_access(target)
         .await
         .map_err(|error| with_hint(&error))?;
+    let gauges = target.client().gauges(&target.node).await;
+    let gauges = gauges.unwrap_or_default();
     let mut pass = Pass {
         cluster: ClusterSession::new(readiness::destination(target, 0).await?),
         tally: Tally::default(),
-        evictable_prefixes: readiness::evictable_prefixes(target).await,
+        evictable_prefixes: gauges.evictable_prefixes,
+        session_prefixes: gauges.redis_session_prefixes,
         filter: options.filter.clone(),
         overwrites: options.overwrites,
     };
@@ -58,13 +61,18 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
     }
     let result = run_pass(&mut pass, &mut mirrors, options, doubts).await;
     pass.tally.print();
-    result.map_err(|reason| {
+    let stale = result.map_err(|reason| {
         format!("{reason}; the pass is incomplete, so repeat it before you switch")
     })?;
     readiness::await_replicas(target)
         .await
         .map_err(|reason| format!("{reason}; repeat the pass before you switch"))?;
     match pass.tally.omissions.count() {
+        _ if stale > 0 => Err(format!(
+            "the pass is complete, but causet keeps {}, which can undo logouts; repeat it with \
+             --delete before you switch",
+            stale_keys(stale)
+        )),
         0 => Ok(()),
         count => Err(format!(
             "the pass is complete, apart from the {} above, where causet may differ from the source",
@@ -98,12 +106,13 @@ async fn examine_source(
     Ok((source.info("default").await?, lineage, doubts))
 }
 
+/// Returns the number of copies that stay although the source lacks their keys.
 async fn run_pass(
     pass: &mut Pass,
     mirrors: &mut [(Mirror, DatabasePair)],
     options: &CopyOptions,
     mut doubts: Vec<String>,
-) -> Result<(), String> {
+) -> Result<u64, String> {
     let source_keys = mirrors.iter().map(|(_, pair)| pair.keys).sum();
     let keys = pluralize(source_keys, "key");
     KeyCounter::overwrite(&format!("reading {keys} from {}", options.address));
@@ -139,30 +148,23 @@ async fn run_pass(
 }
 
 /// If the user allows it, deletes the cluster's copies of the keys that the last scan did not find
-/// at the source.
+/// at the source. Returns the number of those that stay.
 async fn delete_stale(
     pass: &mut Pass,
     mirrors: &mut [(Mirror, DatabasePair)],
     options: &CopyOptions,
     mut doubts: Vec<String>,
-) -> Result<(), String> {
+) -> Result<u64, String> {
     let mut stale = 0;
     for (mirror, _) in &mut *mirrors {
         let count = mirror.sweep(pass, false).await?;
         doubts.extend(mirror.doubt_about_deleting(pass, count));
         stale += count;
     }
-    match options.deletion {
-        _ if stale == 0 && doubts.is_empty() => {}
-        Deletion::Never => KeyCounter::overwrite(&format!(
-            "note: without --delete, causet keeps {}, which can undo logouts",
-            stale_keys(stale)
-        )),
-        Deletion::AfterQuestion | Deletion::Confirmed => {
-            confirm(options, stale, &doubts)?;
-            for (mirror, _) in &mut *mirrors {
-                mirror.sweep(pass, true).await?;
-            }
+    if options.deletion != Deletion::Never && (stale > 0 || !doubts.is_empty()) {
+        confirm(options, std::mem::take(&mut stale), &doubts)?;
+        for (mirror, _) in &mut *mirrors {
+            mirror.sweep(pass, true).await?;
         }
     }
     // If `--match` is given, the journal's records of absent keys are not erased, because the
@@ -173,7 +175,7 @@ async fn delete_stale(
             mirror.forget_absent(&mut pass.cluster).await?;
         }
     }
-    Ok(())
+    Ok(stale)
 }
 
 /// Fails unless the import may continue and delete `count` keys. Asks the user, unless `--yes` is

@@ -44,6 +44,12 @@ pub(super) struct ReportedCollection {
     kind: CollectionType,
     /// For each field or member that the read has named, true if the collection contains it.
     has: Vec<bool>,
+    /// For each of those, its number if increments alone have made it, or the text `null` if they
+    /// began at a zero that a client has set. Empty if there is none.
+    #[serde(default)]
+    counts: Vec<Option<String>>,
+    /// The number of all its fields, members or elements.
+    pub(super) parts: usize,
 }
 
 impl ReportedCollection {
@@ -78,7 +84,17 @@ impl Gap {
         stored: &ReportedCollection,
     ) -> Option<Self> {
         let absent = slice.iter().zip(&stored.has).filter(|(_, has)| !**has);
-        let lost: Vec<String> = absent.map(|(part, _)| part.text()).collect();
+        let mut lost: Vec<String> = absent.map(|(part, _)| part.text()).collect();
+        // A client has counted from zero in such a part. The sum is set as a plain value, so it is
+        // restored only once. A zero that was set may be a default or a reset, so its sum is
+        // unknown.
+        for (part, count) in slice.iter().zip(&stored.counts) {
+            match count.as_ref().map(|it| part.plus(it, kind)) {
+                None => {}
+                Some(Some(sum)) => lost.push(sum),
+                Some(None) => return Some(Self::Unfillable("the earlier value of a count")),
+            }
+        }
         match kind {
             _ if kind != stored.kind => Some(Self::OTHER_TYPE),
             _ if lost.is_empty() => None,
