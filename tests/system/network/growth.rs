@@ -1,5 +1,5 @@
 //! Two regions of two nodes grow to three of three and shrink again, by the commands and their
-//! printed steps, while each region's application saves sessions and runs jobs through HAProxy.
+//! printed steps, while each region's application saves sessions and runs jobs through `HAProxy`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ struct Application {
 impl Application {
     /// In each round, saves a session, pushes a job, and runs the job of the round before. A queue
     /// is thus never empty, and a job that is lost stops the rounds.
-    fn start(region: &'static str, endpoint: Endpoint, database: u8) -> Self {
+    fn start(region: &'static str, endpoint: &Endpoint, database: u8) -> Self {
         let (is_over, rounds) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let (stops, count) = (is_over.clone(), rounds.clone());
         let [mut sessions, mut jobs] = [0, database].map(|database| Connection {
@@ -112,7 +112,7 @@ impl Application {
     }
 }
 
-/// Each region's HAProxy, with its port and its processes from before a reload.
+/// Each region's `HAProxy`, with its port and its processes from before a reload.
 #[derive(Default)]
 struct Balancers(BTreeMap<String, (u16, Vec<Haproxy>)>);
 
@@ -153,7 +153,7 @@ fn two_regions_of_two_nodes_grow_to_three_of_three_and_shrink_again_without_a_lo
         let name = format!("haproxy-{region}.cfg");
         balancers.load(&name, &deployment.read(&name));
         let endpoint = balancers.endpoint(&deployment, region);
-        applications.insert(region, Application::start(region, endpoint, database));
+        applications.insert(region, Application::start(region, &endpoint, database));
     }
     let staying = ["127.0.0.3", "127.0.0.4"].map(|it| (it, deployment.nodes[it].pid()));
     let mut sessions = BTreeMap::new();
@@ -177,7 +177,7 @@ fn two_regions_of_two_nodes_grow_to_three_of_three_and_shrink_again_without_a_lo
         deployment.change(change, |name, text| balancers.load(name, &text));
         if change.starts_with("region add") {
             let endpoint = balancers.endpoint(&deployment, "north");
-            applications.insert("north", Application::start("north", endpoint, 15));
+            applications.insert("north", Application::start("north", &endpoint, 15));
         }
         applications.values().for_each(Application::await_progress);
     }

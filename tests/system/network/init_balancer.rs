@@ -1,4 +1,4 @@
-//! The HAProxy file that `causet init` writes.
+//! The `HAProxy` file that `causet init` writes.
 
 use std::fs;
 use std::io;
@@ -38,7 +38,7 @@ fn await_client(connect: impl Fn() -> io::Result<Client>) -> Client {
     })
 }
 
-/// Starts HAProxy at a free port of loopback, and returns a way to connect to it.
+/// Starts `HAProxy` at a free port of loopback, and returns a way to connect to it.
 fn on_loopback(
     file: &str,
     launch: impl FnOnce(Command) -> Command,
