@@ -72,6 +72,7 @@ from . import (
     subjects,
     visibility,
     waiters,
+    wide,
     write_builds,
 )
 from .plan import Plan, progress
@@ -125,6 +126,12 @@ def parse_arguments() -> argparse.Namespace:
         help=f"only print these rows of `strings`, such as 'cpu-*' (default: {' '.join(strings.BESIDE_REDIS)};"
         f" with --against: {' '.join(strings.BESIDE_A_BUILD)})",
     )
+    parser.add_argument(
+        "--wide",
+        nargs="*",
+        metavar="SHAPE",
+        help="only print the CPU time of all families of commands, or of shapes such as 'one/hash/*'; allows --against",
+    )
     parser.add_argument("--binary", help="the causet to run (default: built from this tree)")
     parser.add_argument("--commit", help="the commit from which --binary was built, for the page")
     parser.add_argument("--passes", type=int, default=1, help="extend two runs that differ by over a tenth up to this many passes (default 1)")
@@ -152,7 +159,10 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--waiters can be combined only with --binary and --against")
     if options.failovers and (options.waiters or options.strings is not None or options.output):
         parser.error("--failovers can be combined only with --binary, --commit and --quick")
-    only_prints = options.against or options.failovers or options.strings is not None or options.collections is not None
+    row_modes = options.strings, options.collections
+    if options.wide is not None and (any(other_modes) or options.waiters or options.failovers or row_modes != (None, None)):
+        parser.error("--wide can be combined only with --binary, --commit and --against")
+    only_prints = options.against or options.failovers or row_modes != (None, None)
     if options.quick and not (options.output or only_prints):
         parser.error("--quick needs --output, because its figures are too rough for the page")
     return options
@@ -225,6 +235,10 @@ def benchmark() -> None:
     options = parse_arguments()
     if options.failovers:
         failovers.report(planner(options)("failovers"))
+        return
+    if options.wide is not None:
+        shapes = wide.select(options.wide)
+        wide.report(planner(options)("wide"), binary(options.against).resolve() if options.against else None, shapes)
         return
     if options.waiters:
         print_rows(measure_waiters(options), "deployed")
