@@ -229,8 +229,9 @@ pub(super) const METADATA_MEMBER: &str = "causal-metadata";
 /// known name's length divided by this number.
 const CHARS_PER_TYPO: usize = 6;
 
-/// The fields of a `/kvs` request: first those of a GET, a PUT or a DELETE, and then those that only
-/// other writes have. A patch's `id` is not among them, because many programs add one of their own.
+/// The fields of a `/kvs` request: first those of a GET, a PUT or a DELETE, and then those that
+/// only other writes have. A patch's `id` is not among them, because many programs add one of their
+/// own.
 const NAMES: [&str; 15] = [
     "value",
     METADATA_MEMBER,

@@ -1,5 +1,6 @@
-//! A secured cluster on loopback addresses that is set up and changed only by `causet init`, `causet
-//! node` and `causet region`, and by the steps that they print. Each node has a root of its own.
+//! A secured cluster on loopback addresses that is set up and changed only by `causet init`,
+//! `causet node` and `causet region`, and by the steps that they print. Each node has a root of its
+//! own.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -103,7 +104,8 @@ impl Deployment {
         }
     }
 
-    /// Restarts the node at 127.0.0.`number`, which gets the present `causet.toml` while it is down.
+    /// Restarts the node at 127.0.0.`number`, which gets the present `causet.toml` while it is
+    /// down.
     pub(crate) fn restart_with_file(&mut self, number: u8) {
         let host = format!("127.0.0.{number}");
         self.stop(&host);

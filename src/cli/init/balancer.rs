@@ -48,7 +48,7 @@ listen causet
     # A connection that a stopping node refuses goes to another at once.
     option redispatch 1
     # Subscribers and workers may be quiet for long, so keepalives find the dead connections. They
-    # also protect the connections from before a reload, whose nodes HAProxy no longer checks.
+    # also protect the connections from before a reload, because the old process checks no node.
     timeout client 24d
     timeout server 24d
     timeout client-fin 1m
@@ -200,7 +200,8 @@ mod tests {
         let all = nodes(["a:8090", "10.0.0.1:8090", "[fd00::2]:81"]);
         let file = |count| new_file(&"east".parse().unwrap(), &all[..count], 6379);
         for count in 1..3 {
-            let (node, others) = (all[count], &all[..count]);
+            let node = all[count];
+            let others = &all[..count];
             for text in [file(count), file(count + 1)] {
                 assert_eq!(among(others).with_node(&text, node), Some(file(count + 1)));
                 assert_eq!(among(others).without_node(&text, node), Some(file(count)));

@@ -22,7 +22,7 @@ use crate::config::Regions;
 use crate::core::id::{Address, Zone};
 use crate::prose::short_list;
 
-/// The advice for a repeated removal, whose nodes the files no longer name.
+/// The advice for the removal of a node or a region that `causet.toml` does not list.
 const AFTER_REMOVAL: &str = "\
 If `causet status` still lists a removed node, finish the removal: bring the changed files to the
 nodes and to HAProxy, stop that node, and run `causet forget` with its address.

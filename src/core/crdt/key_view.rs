@@ -133,8 +133,8 @@ impl<'a> KeyView<'a> {
     /// a DELETE.
     ///
     /// A key with a TTL may be a session, of which nothing may survive a logout, unless it is a
-    /// counter, or has only counts or elements. The version of a cache entry must be deleted, because the conflicts of
-    /// such entries are found by their versions.
+    /// counter, or has only counts or elements. The version of a cache entry must be deleted,
+    /// because the conflicts of such entries are found by their versions.
     pub(crate) fn allows_observed_remove(
         &self,
         cells: &KeyCells,

@@ -93,7 +93,8 @@ pub(crate) struct Context<'a> {
     /// The home (the executing node) that the running command's keys require: this site's home, the
     /// global home, or the home of the site to which the keys are assigned.
     pub(crate) key_home: KeyHome,
-    /// True if a pop has paid for the running transaction, which may then exceed the store's limits.
+    /// True if a pop has paid for the running transaction, which may then exceed the store's
+    /// limits.
     pub(crate) has_job_credit: bool,
 
     /// True if the running command's reads count as hits and misses.

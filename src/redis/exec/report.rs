@@ -122,7 +122,8 @@ fn label_of(context: &Context, command: Option<&Command>) -> String {
     let Some(command) = command else {
         return "oversized".to_owned();
     };
-    let (spec, request) = (command.spec(), &command.request);
+    let spec = command.spec();
+    let request = &command.request;
     let names = &context.port.refused_names;
     let sent = if spec.has(Flags::UNKNOWN) {
         names.admit(&[request.argument(0)])

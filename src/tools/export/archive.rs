@@ -2,8 +2,9 @@
 //!
 //! An export that has warnings, for example because of a network partition, is marked as partial in
 //! its file name. The newest export that is not partial is always kept, so a long outage cannot
-//! displace the last export that has the writes of every region. If the whole cluster has begun again
-//! without its data, no node knows of the loss. The last export from before it is then set aside.
+//! displace the last export that has the writes of every region. If the whole cluster has begun
+//! again without its data, no node knows of the loss. The last export from before it is then set
+//! aside.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};

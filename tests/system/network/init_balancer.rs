@@ -20,6 +20,9 @@ use crate::support::{
     Cluster, Replica, TIMEOUT, causet, eventually, ports, run, slots, tools, until,
 };
 
+const PASSED_CHECKS: &str =
+    r#"causet_http_requests_total{method="GET",route="/ready",status="200"}"#;
+
 /// Returns the file for a region whose only node is `host`, with the ports of `node`.
 fn file_for(host: &str, node: &Replica) -> String {
     let redis_port = redis::endpoint(node).address.port().to_string();
@@ -69,7 +72,11 @@ fn a_connection_outlasts_lost_packets_and_a_reload_but_not_its_nodes_peers() {
     let mut client = await_client(|| wan.inside(WEB, || Client::open(&address.into(), TIMEOUT)));
 
     // Until a server has passed its first check, one failure takes it down.
-    sleep(Duration::from_secs(1));
+    let checks = || cluster[0].metrics().value(PASSED_CHECKS).unwrap_or(0.0);
+    let before = checks();
+    until(TIMEOUT, "both entries have passed some checks", || {
+        checks() >= before + 8.0
+    });
     wan.break_path(0, WEB);
     sleep(Duration::from_millis(900));
     wan.heal();

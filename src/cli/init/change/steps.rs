@@ -121,7 +121,7 @@ Copy these files to each running node ({hosts}), which takes them up without a
     fn await_status(&self) -> String {
         let access = self.access();
         format!(
-            "Wait until this says \"well\", and no longer warns that settings differ:\n\n     causet status {access}\n"
+            "Wait until this says \"well\" without a warning that settings differ:\n\n     causet status {access}\n"
         )
     }
 

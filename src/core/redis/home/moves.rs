@@ -3,7 +3,8 @@
 //!
 //! Linked nodes see such a disagreement in each other's reports, but a cut hides it. The home
 //! therefore lists the *unreleased* prefixes in its report, and the site's other nodes repeat that
-//! list. Each node also stores it with its assignments, so that it notices a move during its restart.
+//! list. Each node also stores it with its assignments, so that it notices a move during its
+//! restart.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use crate::core::accounting::prefixes::KeyPrefixes;
 use crate::core::id::Zone;
 use crate::core::wire::relay::Takeovers;
 
-/// What a node stores about the keys that one site serves for all.
+/// The stored record of which site serves each queue and the global keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SiteNotes {
     /// The latest take-over of each other site.

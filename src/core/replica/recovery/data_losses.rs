@@ -5,9 +5,9 @@
 //! writes. In the other slots, the writes are lost once an owner's watermark has passed them.
 //!
 //! A loss can also happen while this node is down. For each shard that it does not own, its
-//! checkpoints therefore hold a *witness*: a clock that an owner has once reported. After a restart,
-//! the witnesses count as final reports. Checkpoints also hold the losses, which are reported until
-//! the operator dismisses them.
+//! checkpoints therefore hold a *witness*: a clock that an owner has once reported. After a
+//! restart, the witnesses count as final reports. Checkpoints also hold the losses, which are
+//! reported until the operator dismisses them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

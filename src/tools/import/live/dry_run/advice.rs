@@ -1,5 +1,5 @@
-//! Recommends the settings that causet nodes need to replace the source Redis: as lines for the file
-//! of `causet init`, and as the complete flags of a node without that file.
+//! Recommends the settings that causet nodes need to replace the source Redis: as lines for the
+//! file of `causet init`, and as the complete flags of a node without that file.
 //!
 //! If the source does not show what a database is used for, the advice chooses settings that lose
 //! no session and no job.
