@@ -19,6 +19,9 @@ use crate::service::site::{RelayChannel, SiteEvent, SiteView};
 /// A node closes its clients' connections once it has had no home for this long.
 const HOMELESS_MS: u64 = 5_000;
 
+/// The most events that are taken from their channel at once.
+const EVENTS_AT_ONCE: usize = 64;
+
 /// Handles the events of the `Site` actor, until that actor and its connections have ended.
 pub(crate) async fn serve(
     executor: Rc<Executor>,
@@ -32,8 +35,12 @@ pub(crate) async fn serve(
         spawn_local(tick(executor.clone(), threads.clone(), arrivals.clone())),
         spawn_local(announce_homes(executor.clone())),
     ];
-    while let Some(event) = events.recv().await {
-        handle(event, &executor, &threads, &arrivals);
+    // One at a time, the runtime would let only 128 events pass in each round of its tasks.
+    let mut ready = Vec::new();
+    while events.recv_many(&mut ready, EVENTS_AT_ONCE).await > 0 {
+        for event in ready.drain(..) {
+            handle(event, &executor, &threads, &arrivals);
+        }
     }
     tasks.iter().for_each(JoinHandle::abort);
 }
