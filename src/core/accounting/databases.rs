@@ -1,9 +1,12 @@
 //! Counts the keys of each database of the Redis port, so that DBSIZE and INFO need no scan.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use crate::core::id::Key;
 use crate::core::sharding::placement::{SLOTS, Slot};
+use crate::core::sharding::slots::SlotSet;
 
 /// The common prefix of all keys of the Redis port. The number of the database and a slash follow.
 pub const REDIS_KEY_ROOT: &str = "redis/";
@@ -90,15 +93,13 @@ impl DatabaseCounts {
         }
     }
 
-    pub(crate) fn sum(&self, slots: &[Slot]) -> DatabaseSizes {
+    pub(crate) fn sum(&self, slots: &SlotSet) -> DatabaseSizes {
         let mut sizes = DatabaseSizes::default();
         for (size, counts) in sizes.0.iter_mut().zip(&self.0) {
-            for count in slots
-                .iter()
-                .map_while(|slot| counts.get(usize::from(*slot)))
-            {
-                size.keys += u64::from(count.keys);
-                size.expiring += u64::from(count.expiring);
+            let of_run = |run: Range<Slot>| counts.get(run.start.into()..run.end.into());
+            for run in slots.ranges().filter_map(of_run) {
+                size.keys += run.iter().map(|it| u64::from(it.keys)).sum::<u64>();
+                size.expiring += run.iter().map(|it| u64::from(it.expiring)).sum::<u64>();
             }
         }
         sizes
