@@ -25,7 +25,7 @@ use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
     AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, ForwardOnLink, HeartbeatTick,
-    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushSpan, PushWrite, ReadLargeWrite, SayGoodbye,
+    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushWrites, ReadLargeWrite, SayGoodbye,
     SendHeartbeat, SetRole, ShareReads,
 };
 use crate::metrics::Metrics;
@@ -40,10 +40,8 @@ const GUESTS_MAX: usize = 128;
 pub struct LinkEdges {
     /// Sends a heartbeat to the peer.
     pub heartbeat_tick: Edge<HeartbeatTick>,
-    /// Pushes a write to the peer.
-    pub push_write: Edge<PushWrite>,
-    /// Pushes the writes of a span (a set of writes that is applied atomically) to the peer.
-    pub push_span: Edge<PushSpan>,
+    /// Pushes writes to the peer.
+    pub push_writes: Edge<PushWrites>,
     /// Asks the peer to acknowledge the pushes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
     /// Tells the peer which evictable keys were read recently.
@@ -301,25 +299,13 @@ impl Handler<Mail<AnnounceLiveness>> for Broadcaster {
     }
 }
 
-impl Handler<Mail<PushWrite>> for Broadcaster {
+impl Handler<Mail<PushWrites>> for Broadcaster {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<PushWrite>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<PushWrites>, _: &mut Context<Self>) {
         let push = mail.open();
         for link in push.recipients.iter().filter_map(|peer| self.edges(peer)) {
-            link.push_write.tell(push.clone());
-        }
-    }
-}
-
-impl Handler<Mail<PushSpan>> for Broadcaster {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<PushSpan>, _: &mut Context<Self>) {
-        let span = mail.open();
-        let recipients = span.0.iter().take(1).flat_map(|it| it.recipients.iter());
-        for link in recipients.filter_map(|peer| self.edges(peer)) {
-            link.push_span.tell(span.clone());
+            link.push_writes.tell(push.clone());
         }
     }
 }

@@ -44,7 +44,7 @@ use crate::messages::lifecycle::{Halt, RegionsConfigured};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::ShareReads;
 use crate::messages::store::{
-    ApplyEvictions, ApplyWrites, ReadPart, ReadSnapshot, RecordSpans, ReleaseSlots, WriteChecked,
+    ApplyEvictions, ApplyWrites, ReadPart, ReadSnapshot, RecordSpans, ReleaseSlots, WritesChecked,
 };
 use crate::messages::turn;
 use crate::messages::write_tap::WriteTap;
@@ -87,7 +87,7 @@ pub struct StoreParts {
     pub first_feed_id: u64,
     /// To `Causality`: the result of checking a client's write against the current state of its
     /// key.
-    pub write_checked: Edge<WriteChecked>,
+    pub writes_checked: Edge<WritesChecked>,
     /// To `Causality`: the store or its disk has become full, or has space again.
     pub store_full: Edge<StoreLimitCrossed>,
     /// To `Causality`: the free space that the store has left for writes.

@@ -56,7 +56,10 @@ impl MailboxDepth {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         Mail {
             message,
-            guard: DepthGuard(self.waiting.clone()),
+            guard: DepthGuard {
+                waiting: self.waiting.clone(),
+                count: 1,
+            },
         }
     }
 }
@@ -91,11 +94,23 @@ impl<M: 'static> Message for Mail<M> {
 /// A guard that keeps one message counted as waiting in a mailbox. Dropping the guard decrements
 /// the count.
 #[derive(Debug)]
-pub struct DepthGuard(Arc<AtomicUsize>);
+pub struct DepthGuard {
+    waiting: Arc<AtomicUsize>,
+    count: usize,
+}
+
+impl DepthGuard {
+    /// Makes the message count as `count` messages, because it holds that many writes.
+    pub(crate) fn widen(&mut self, count: usize) {
+        let added = count.saturating_sub(self.count);
+        self.waiting.fetch_add(added, Ordering::Relaxed);
+        self.count += added;
+    }
+}
 
 impl Drop for DepthGuard {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        self.waiting.fetch_sub(self.count, Ordering::Relaxed);
     }
 }
 

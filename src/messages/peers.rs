@@ -19,23 +19,34 @@ use crate::core::wire::{ArrivingWrites, ForwardResponse, Heartbeat, RepairReques
 use crate::core::write::PushedWrite;
 use crate::transport::handshake::OfferedLink;
 
-/// `Causality` → `Broadcaster` → `PeerLink`: sends one of this node's writes to the other nodes
-/// that own the key.
+/// `Causality` → `Broadcaster` → `PeerLink`: sends this node's writes to the other nodes that own
+/// their keys. A whole span (an atomic set of writes) travels in one message, so that it does not
+/// fill a mailbox.
 #[derive(Debug, Clone)]
-pub struct PushWrite {
+pub struct PushWrites {
+    /// The writes, in order.
+    pub writes: Arc<[OutgoingWrite]>,
+    /// The peers that get the writes, chosen by the shard map in use when this node made them.
+    pub recipients: Arc<BTreeSet<Address>>,
+}
+
+/// One write of a [`PushWrites`].
+#[derive(Debug, Clone)]
+pub struct OutgoingWrite {
     /// The write, with the timestamp of the previous write by the same writer.
     pub pushed: PushedWrite,
-    /// The peers that get the write, chosen by the shard map in use when this node made the write.
-    pub recipients: Arc<BTreeSet<Address>>,
     /// The compressed form of a large write, which all links share. `None` for a small write.
     pub compression: Option<SharedCompression>,
 }
 
-/// `Causality` → `Broadcaster` → `PeerLink`: sends the writes of a span (an atomic set of writes),
-/// which all have the same recipients. The writes travel in one message, so that a large span does
-/// not fill a mailbox.
-#[derive(Debug, Clone)]
-pub struct PushSpan(pub Arc<[PushWrite]>);
+impl From<PushedWrite> for OutgoingWrite {
+    fn from(pushed: PushedWrite) -> Self {
+        Self {
+            compression: SharedCompression::for_write(&pushed.write),
+            pushed,
+        }
+    }
+}
 
 /// `Store` → `Broadcaster` → `PeerLink`: tells the other owners which evictable keys were read.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::core::clock::wall_time::WallTime;
-use crate::core::gate::GateEffect;
+use crate::core::gate::{GateEffect, Sequel, WriteCheck};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
@@ -39,23 +39,30 @@ pub trait WriteTap: Debug {
 
 /// Tells `tap` about the reads and writes that `effect` performs, if any.
 pub(crate) fn report<C>(tap: &dyn WriteTap, effect: &GateEffect<C>, wall: WallTime) {
+    let report_check = |check: &WriteCheck<C>| {
+        for write in check.writes() {
+            tap.record(TapEvent::Read(Some(&write.key), wall));
+        }
+    };
     match effect {
         GateEffect::Evicted(evictions) => {
             for it in evictions {
                 tap.record(TapEvent::Write(&it.write, &Metadata::default(), None));
             }
         }
-        GateEffect::Commit(it) => {
-            tap.record(TapEvent::Write(
-                &it.pushed.write,
-                &it.sent,
-                it.patch.as_ref(),
-            ));
+        GateEffect::Commit(commit) => {
+            for it in &commit.writes {
+                let write = &it.pushed.write;
+                tap.record(TapEvent::Write(write, &commit.sent, it.patch.as_ref()));
+            }
+            if let Sequel::Check(check) = &commit.sequel {
+                report_check(check);
+            }
         }
         GateEffect::ReadKey(key, _) | GateEffect::QueryKey(key, ..) => {
             tap.record(TapEvent::Read(Some(key), wall));
         }
-        GateEffect::Check(it) => tap.record(TapEvent::Read(Some(&it.pending.write.key), wall)),
+        GateEffect::Check(check) => report_check(check),
         GateEffect::ReadPart(..) => tap.record(TapEvent::Read(None, wall)),
         _ => {}
     }

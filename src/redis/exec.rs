@@ -365,7 +365,7 @@ impl Executor {
                 key_locks.hashes(&command.keys),
                 command.is_exclusive(context),
             ),
-            Unit::Run(run) => (key_locks.hashes(run.keys()), run.is_exclusive()),
+            Unit::Run(run) => (key_locks.hashes(run.keys()), run.is_exclusive(context)),
             Unit::Transaction(..) => (key_locks.hashes(unit.keys(context)), true),
         };
         let kind = if is_exclusive {

@@ -17,7 +17,7 @@ use causet::messages::causality::RepairFetched;
 use causet::messages::lifecycle::{DiskStateChanged, Halt};
 use causet::messages::peers::{
     AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, ForwardOnLink, HeartbeatTick,
-    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushSpan, PushWrite, ReadLargeWrite, SayGoodbye,
+    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushWrites, ReadLargeWrite, SayGoodbye,
     SendHeartbeat, SetRole, ShareReads,
 };
 use causet::metrics::Metrics;
@@ -25,7 +25,8 @@ use causet::time::Uptime;
 use tokio::sync::mpsc;
 
 use crate::builders::{
-    address, fetch_repair, generation, identity, link_request, member, push_write, put,
+    address, fetch_repair, generation, identity, link_request, member, outgoing, push_all,
+    push_write, put,
 };
 use crate::fake_link::{heartbeat, offer};
 use crate::support::{
@@ -33,7 +34,7 @@ use crate::support::{
 };
 
 sum_of_messages! {
-    ToLink: HeartbeatTick, PushWrite, PushSpan, ExpeditePushes, ReadLargeWrite, FetchRepair, AcceptLink,
+    ToLink: HeartbeatTick, PushWrites, ExpeditePushes, ReadLargeWrite, FetchRepair, AcceptLink,
     ProbePeer, SetRole, SayGoodbye, ForwardOnLink, ShareReads, Halt
 }
 
@@ -122,7 +123,7 @@ impl Fixture {
 
     fn take_pushed_times(&self, peer: u8) -> Vec<u64> {
         let time = |message| match message {
-            ToLink::PushWrite(it) => Some(it.pushed.write.id().timestamp.ms()),
+            ToLink::PushWrites(it) => Some(it.writes[0].pushed.write.id().timestamp.ms()),
             _ => None,
         };
         self.take(peer).into_iter().filter_map(time).collect()
@@ -138,8 +139,7 @@ fn start_link_probe(peer: Address, first: Announcement, started: &StartedLinks) 
     started.borrow_mut().push((peer, first, received));
     LinkEdges {
         heartbeat_tick: link.edge(),
-        push_write: link.edge(),
-        push_span: link.edge(),
+        push_writes: link.edge(),
         expedite_pushes: link.edge(),
         share_reads: link.edge(),
         read_large_write: link.edge(),
@@ -441,11 +441,9 @@ fn reads_reach_only_their_recipients() {
 fn a_span_reaches_the_links_of_its_recipients_as_one_message() {
     in_virtual_time(async {
         let broadcaster = Fixture::with_peers(&[2, 3]).await;
-        broadcaster
-            .actor
-            .tell(PushSpan([1, 2].map(|ms| push_write(ms, &[2])).into()));
+        broadcaster.actor.tell(push_all([1, 2].map(outgoing), &[2]));
         pass(1).await;
-        assert!(matches!(broadcaster.take(2)[..], [ToLink::PushSpan(_)]));
+        assert!(matches!(broadcaster.take(2)[..], [ToLink::PushWrites(_)]));
         assert!(broadcaster.take(3).is_empty());
     });
 }

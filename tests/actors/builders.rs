@@ -15,7 +15,7 @@ use causet::core::wire::forward::{ForwardedOperation, KvsOperation, KvsRequest, 
 use causet::core::wire::link::LinkRequest;
 use causet::core::wire::{ProgressReport, RepairQuery, RepairRequest, ServingStatus, WriteBatch};
 use causet::core::write::{Content, PushedWrite, Value, Version, Write};
-use causet::messages::peers::{FetchRepair, PushWrite};
+use causet::messages::peers::{FetchRepair, OutgoingWrite, PushWrites};
 
 pub(crate) fn address(node: u8) -> Address {
     format!("10.0.0.{node}:8090").parse().unwrap()
@@ -119,14 +119,25 @@ pub(crate) fn batch_from(node: u8) -> WriteBatch {
 
 /// Returns a request to push the write that node 1 made at time `ms`. Node 1's previous write is at
 /// `ms - 1`.
-pub(crate) fn push_write(ms: u64, recipients: &[u8]) -> PushWrite {
-    PushWrite {
+pub(crate) fn push_write(ms: u64, recipients: &[u8]) -> PushWrites {
+    push_all([outgoing(ms)], recipients)
+}
+
+/// Returns the write that [`push_write`] pushes.
+pub(crate) fn outgoing(ms: u64) -> OutgoingWrite {
+    OutgoingWrite {
         pushed: PushedWrite {
             previous_timestamp: at(ms - 1),
             write: put("k", ms),
             is_continued: false,
         },
         compression: None,
+    }
+}
+
+pub(crate) fn push_all(writes: impl Into<Arc<[OutgoingWrite]>>, recipients: &[u8]) -> PushWrites {
+    PushWrites {
+        writes: writes.into(),
         recipients: Arc::new(addresses(recipients).into_iter().collect()),
     }
 }

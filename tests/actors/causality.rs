@@ -31,6 +31,7 @@ mod patches;
 mod persistence;
 mod pushes;
 mod repair;
+mod runs;
 mod sharding;
 mod short_wait;
 mod spans;

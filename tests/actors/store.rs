@@ -21,7 +21,10 @@ use causet::core::accounting::meter::JobPace;
 use causet::core::accounting::prefixes::KeyPrefixes;
 use causet::core::accounting::weights::version_weight;
 use causet::core::crdt::PatchContext;
-use causet::core::gate::{CheckStamp, ClientOutcome, ClientResponse, PendingWrite, WriteCheck};
+use causet::core::gate::{
+    CheckStamp, ClientOutcome, ClientResponse, Commit, CommittedWrite, KeyCheck, PendingRun,
+    Sequel, WriteCheck,
+};
 use causet::core::id::writer::ShardRange;
 use causet::core::metadata::Metadata;
 use causet::core::request::{ClientWrite, KeyOutcome};
@@ -33,7 +36,7 @@ use causet::core::store::{
 };
 use causet::core::watch::FeedLimits;
 use causet::core::wire::forward::PartQuery;
-use causet::core::write::{Dependencies, Write};
+use causet::core::write::{Dependencies, PushedWrite, Write};
 use causet::disk::Disk;
 use causet::messages::causality::{
     ClientReply, DigestComputed, EvictKeys, Persisted, StoreLimitCrossed, StoreUsageChanged,
@@ -41,7 +44,7 @@ use causet::messages::causality::{
 };
 use causet::messages::peers::ShareReads;
 use causet::messages::store::{
-    ApplyLocalWrite, ApplyWrites, CheckWrite, CollectGarbage, ReadKey, ReadPart, WriteChecked,
+    ApplyLocalWrites, ApplyWrites, CheckWrites, CollectGarbage, ReadKey, ReadPart, WritesChecked,
 };
 use causet::metrics::Metrics;
 use tokio::sync::oneshot;
@@ -74,10 +77,35 @@ impl Default for Setup {
     }
 }
 
+/// Returns the message for a run of one write, at the time of `reply`.
+fn local_write(
+    write: Write,
+    outcome: Option<KeyOutcome>,
+    reserved_bytes: u64,
+    reply: ClientReply,
+) -> ApplyLocalWrites {
+    let write = CommittedWrite {
+        pushed: PushedWrite::alone(write, at(0)),
+        outcome,
+        reserved_bytes,
+        patch: None,
+    };
+    let commit = Commit {
+        writes: vec![write],
+        now: reply.now(),
+        sent: Metadata::default(),
+        sequel: Sequel::Respond(reply, None),
+    };
+    ApplyLocalWrites {
+        commit,
+        continues_span: false,
+    }
+}
+
 /// A running `Store`, with the messages that it has sent to `Causality`.
 struct Fixture {
     actor: Mailbox<Store>,
-    checked: Received<WriteChecked>,
+    checked: Received<WritesChecked>,
     store_limit: Received<StoreLimitCrossed>,
     usage: Received<StoreUsageChanged>,
     tombstone_limit: Received<TombstoneLimitCrossed>,
@@ -95,7 +123,7 @@ impl Fixture {
     }
 
     fn start(setup: Setup) -> Self {
-        let (write_checked, checked) = probe();
+        let (writes_checked, checked) = probe();
         let (store_full, store_limit) = probe();
         let (usage_changed, usage) = probe();
         let (tombstones_full, tombstone_limit) = probe();
@@ -128,7 +156,7 @@ impl Fixture {
             pace: setup.pace,
             first_feed_id: 0,
             usage_changed,
-            write_checked,
+            writes_checked,
             store_full,
             tombstones_full,
             persisted: persisted_edge,
@@ -161,13 +189,7 @@ impl Fixture {
         self.actor.request(|sender| {
             let mut reply = ClientReply::new(sender);
             reply.admitted.now = write.id().timestamp;
-            ApplyLocalWrite {
-                write,
-                outcome: None,
-                reserved_bytes: 2 * put_bytes(),
-                reply,
-                continues_span: false,
-            }
+            local_write(write, None, 2 * put_bytes(), reply)
         })
     }
 
@@ -177,7 +199,7 @@ impl Fixture {
         &self,
         write: ClientWrite,
         now_ms: u64,
-    ) -> (WriteChecked, oneshot::Receiver<ClientResponse>) {
+    ) -> (WritesChecked, oneshot::Receiver<ClientResponse>) {
         let response = self.actor.request(|sender| {
             let mut reply = ClientReply::new(sender);
             reply.admitted.now = at(now_ms);
@@ -185,15 +207,18 @@ impl Fixture {
                 timestamp: at(42),
                 ..Metadata::default()
             };
-            CheckWrite(WriteCheck {
-                pending: Box::new(PendingWrite {
-                    write,
+            CheckWrites(WriteCheck {
+                run: Box::new(PendingRun {
+                    writes: [write].into(),
                     metadata,
+                    wait: None,
                     reply,
                 }),
                 context: PatchContext::of(writer(1)),
-                stamp: CheckStamp::default(),
-                followers: 3,
+                keys: vec![KeyCheck {
+                    stamp: CheckStamp::default(),
+                    followers: 3,
+                }],
             })
         });
         pass(1).await;

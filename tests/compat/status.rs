@@ -51,7 +51,7 @@ async fn running_cluster() -> Cluster {
 async fn report_of_a_node() -> Value {
     let cluster = running_cluster().await;
     let node = cluster.handle(0).unwrap();
-    let put = Operation::Write(ClientWrite::put(key(), value()));
+    let put = Operation::from(ClientWrite::put(key(), value()));
     node.execute(put, Metadata::default(), None).await.unwrap();
     let inspect = async |receiver| {
         let packet = EnvelopeIdentity::new(None, address(0)).seal(receiver, &[13]);

@@ -1,8 +1,9 @@
 //! The gate and its replica, with a store that lags behind it by any number of messages.
 //!
-//! A random history mixes plain, conditional and patching writes with pushes, repairs and map
-//! changes. The judge is the store: when it gets a client's write, it checks the request again.
-//! That check must succeed and lead to the same write, or the gate has relied on an outdated one.
+//! A random history mixes runs of plain, conditional and patching writes with pushes, repairs and
+//! map changes. The judge is the store: when it gets a client's write, it checks the next request
+//! of that run again. That check must succeed and lead to the same write, or the gate has relied on
+//! an outdated one, or has left the run's order.
 //!
 //! The gate does not repeat the check of an unconditional patch for a peer's patch (protocol §22).
 //! The two are concurrent, and may begin an incarnation each. Such a patch must therefore follow
@@ -13,13 +14,13 @@ use std::rc::Rc;
 
 use causet::core::Millis;
 use causet::core::crdt::{Detail, PatchContext};
-use causet::core::gate::{Commit, GateEffect, GateEvent};
+use causet::core::gate::{CommittedWrite, GateEffect, GateEvent, Sequel, WriteCheck};
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::membership::cluster::ClusterState;
 use causet::core::metadata::{Metadata, token_at};
 use causet::core::replica::ReplicaEvent;
-use causet::core::request::{Change, ClientWrite};
+use causet::core::request::{Change, ClientWrite, KeyOutcome, KeyResult};
 use causet::core::sharding::map::{MapOrigin, ShardMap};
 use causet::core::store::Store;
 use causet::core::wire::WriteBatch;
@@ -28,7 +29,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::harness::scripted::LARGE_PAGES;
-use crate::harness::{Channel, Client, Node};
+use crate::harness::{Channel, Client, Node, reply_of};
 use crate::testing::{increment, member, members, text_at};
 
 /// The index of the key that holds a set. The other keys hold counters.
@@ -57,14 +58,18 @@ enum Kind {
     Patch,
 }
 
+/// A client's write. A condition expects the state that the store has when the run begins.
 #[derive(Debug, Clone, Copy)]
+struct Request {
+    key: usize,
+    kind: Kind,
+    is_conditional: bool,
+}
+
+#[derive(Debug, Clone)]
 enum Step {
-    /// A client writes a key. A condition expects the state that the store has now.
-    Request {
-        key: usize,
-        kind: Kind,
-        is_conditional: bool,
-    },
+    /// A client sends a run of writes.
+    Run(Vec<Request>),
     /// The client of the latest request disconnects.
     Disconnect,
     /// The store handles its oldest message.
@@ -88,7 +93,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     let kind =
         || prop_oneof![1 => Just(Kind::Put), 1 => Just(Kind::Delete), 4 => Just(Kind::Patch)];
     let request = (key(), kind(), prop::bool::weighted(0.3));
-    let request = request.prop_map(|(key, kind, is_conditional)| Step::Request {
+    let request = request.prop_map(|(key, kind, is_conditional)| Request {
         key,
         kind,
         is_conditional,
@@ -100,7 +105,8 @@ fn any_step() -> impl Strategy<Value = Step> {
         is_pushed,
     });
     prop_oneof![
-        40 => request,
+        25 => vec(request.clone(), 1).prop_map(Step::Run),
+        15 => vec(request, 2..6).prop_map(Step::Run),
         4 => Just(Step::Disconnect),
         90 => Just(Step::Store),
         50 => Just(Step::Verdict),
@@ -144,11 +150,7 @@ impl World {
         self.node.at(self.now);
         self.peer.at(self.now);
         match step {
-            Step::Request {
-                key,
-                kind,
-                is_conditional,
-            } => self.request(key, kind, is_conditional),
+            Step::Run(requests) => self.request(&requests),
             Step::Disconnect => self
                 .clients
                 .last()
@@ -178,16 +180,17 @@ impl World {
         }
     }
 
-    fn request(&mut self, key: usize, kind: Kind, is_conditional: bool) {
-        let change = self.change_of(key, kind);
-        let key = self.keys[key].clone();
+    fn request(&mut self, requests: &[Request]) {
         let now = Timestamp::from_ms(self.now);
-        let state = self.node.store.read(&key, now, Detail::Outline);
-        let write = ClientWrite {
-            if_unchanged: is_conditional.then(|| token_at(&key, state.as_ref(), now)),
-            ..ClientWrite::new(key, change)
+        let write = |it: &Request| {
+            let key = self.keys[it.key].clone();
+            let state = self.node.store.read(&key, now, Detail::Outline);
+            ClientWrite {
+                if_unchanged: (it.is_conditional).then(|| token_at(&key, state.as_ref(), now)),
+                ..ClientWrite::new(key, self.change_of(it.key, it.kind))
+            }
         };
-        let client = Client::new(write);
+        let client = Client::new(requests.iter().map(write).collect());
         self.clients.push(client.clone());
         self.node.request(client, &Metadata::default());
     }
@@ -211,17 +214,14 @@ impl World {
         };
         let store = &mut self.node.store;
         match effect {
-            GateEffect::Check(check) => {
-                let pending = &check.pending;
-                let verdict = store.check_write(&pending.write, check.context, pending.reply.now());
-                if pending.write.change.as_patch().is_some() {
-                    let mut copy = Store::default();
-                    copy.apply_all(store.writes().collect());
-                    self.checked_stores.insert(pending.write.key.clone(), copy);
+            GateEffect::Check(check) => self.check(check),
+            GateEffect::Commit(commit) => {
+                let client = reply_of(&commit).channel.0.clone();
+                for write in commit.writes {
+                    self.judge_and_apply(&client, write, commit.now, context.unwrap());
                 }
-                self.verdicts.push_back(GateEvent::Checked(check, verdict));
+                self.go_on(commit.sequel);
             }
-            GateEffect::Commit(commit) => self.judge_and_apply(commit, context.unwrap()),
             GateEffect::ApplyWrites(writes) => {
                 for write in writes.iter().filter(|it| !it.is_patch()) {
                     self.checked_stores.remove(&write.key);
@@ -232,27 +232,62 @@ impl World {
                 self.checked_stores.clear();
                 store.apply_page(page);
             }
-            GateEffect::Respond(reply, _) => reply.channel.0.is_answered.set(true),
+            GateEffect::Respond(reply, _) => {
+                assert_eq!(reply.channel.0.applied.get(), 0, "a refusal hides a write");
+                reply.channel.0.is_answered.set(true);
+            }
             other => panic!("no write causes {other:?}"),
         }
     }
 
-    fn judge_and_apply(&mut self, commit: Commit<Channel>, context: PatchContext) {
-        let client = &commit.reply.channel.0;
-        let write = commit.pushed.write;
-        let now = commit.reply.now();
+    fn check(&mut self, check: WriteCheck<Channel>) {
+        let store = &mut self.node.store;
+        let verdicts = check.verdicts(store);
+        for write in check.writes().filter(|it| it.change.as_patch().is_some()) {
+            let mut copy = Store::default();
+            copy.apply_all(store.writes().collect());
+            self.checked_stores.insert(write.key.clone(), copy);
+        }
+        self.verdicts.push_back(GateEvent::Checked(check, verdicts));
+    }
+
+    fn go_on(&mut self, sequel: Sequel<Channel>) {
+        match sequel {
+            Sequel::Check(mut check) => {
+                let applied = check.run.reply.channel.0.applied.get();
+                let result = KeyResult {
+                    outcome: KeyOutcome::Created,
+                    state: None,
+                };
+                check.run.reply.earlier.resize(applied, result);
+                self.check(check);
+            }
+            Sequel::Respond(reply, _) => reply.channel.0.is_answered.set(true),
+        }
+    }
+
+    fn judge_and_apply(
+        &mut self,
+        client: &Client,
+        committed: CommittedWrite,
+        now: Timestamp,
+        context: PatchContext,
+    ) {
+        let request = &client.writes[client.applied.get()];
+        let write = committed.pushed.write;
+        assert_eq!(write.key, request.key, "{client:?}");
         let check = |store: &Store| {
-            let plan = store.check_write(&client.write, context, now);
+            let plan = store.check_write(request, context, now);
             plan.unwrap_or_else(|result| panic!("{client:?} was written despite {result:?}"))
         };
         let mut plan = check(&self.node.store);
         if let Some(checked) = self.checked_stores.get_mut(&write.key) {
-            if write.is_patch() && client.write.if_unchanged.is_none() {
+            if write.is_patch() && request.if_unchanged.is_none() {
                 plan = check(checked);
             }
             checked.apply(write.clone());
         }
-        let expected = match &client.write.change {
+        let expected = match &request.change {
             Change::Put(value) => Content::Value(value.clone()),
             Change::Delete => Content::Tombstone,
             Change::Patch(patch) => Content::Patch(plan.patch.changes(Some(patch), write.id())),
@@ -262,9 +297,9 @@ impl World {
             }
         };
         assert_eq!(write.version.content, expected, "{client:?}");
-        let result = self.node.store.apply_local(write, commit.outcome, now);
+        let result = self.node.store.apply_local(write, committed.outcome, now);
         assert!(result.outcome.is_write(), "{client:?} gave {result:?}");
-        client.is_answered.set(true);
+        client.applied.update(|it| it + 1);
     }
 
     fn write_at_peer(&mut self, key: usize, kind: Kind) -> WriteBatch {
@@ -339,13 +374,13 @@ proptest! {
 #[test]
 fn concurrent_increments_of_one_key_all_count_and_share_their_checks() {
     let mut world = World::new();
-    let increment = Step::Request {
+    let increment = Request {
         key: 0,
         kind: Kind::Patch,
         is_conditional: false,
     };
     for _ in 0..50 {
-        world.run(increment);
+        world.run(Step::Run(vec![increment]));
     }
     for _ in 0..2 {
         while !world.node.to_store.is_empty() {

@@ -22,7 +22,8 @@ use std::sync::Arc;
 use causet::core::Millis;
 use causet::core::crdt::PatchContext;
 use causet::core::gate::{
-    Gate, GateConfig, GateEffect, GateEvent, GateRequest, Operation, ReplyChannel, ReplyTo,
+    Commit, Gate, GateConfig, GateEffect, GateEvent, GateRequest, Operation, ReplyChannel, ReplyTo,
+    Sequel,
 };
 use causet::core::id::Key;
 use causet::core::id::writer::{Generation, Member};
@@ -48,18 +49,21 @@ use causet::core::write::{Content, Version};
 use self::effects::Outcome;
 use crate::testing::{CONFIG, FixedClocks, Format};
 
-/// A client with one write.
+/// A client with one run of writes.
 #[derive(Debug)]
 pub(crate) struct Client {
-    pub(crate) write: ClientWrite,
+    pub(crate) writes: Vec<ClientWrite>,
+    /// The number of `writes` that the store has applied.
+    pub(crate) applied: Cell<usize>,
     pub(crate) has_gone: Cell<bool>,
     pub(crate) is_answered: Cell<bool>,
 }
 
 impl Client {
-    pub(crate) fn new(write: ClientWrite) -> Rc<Self> {
+    pub(crate) fn new(writes: Vec<ClientWrite>) -> Rc<Self> {
         Rc::new(Self {
-            write,
+            writes,
+            applied: Cell::new(0),
             has_gone: Cell::new(false),
             is_answered: Cell::new(false),
         })
@@ -72,6 +76,13 @@ pub(crate) struct Channel(pub(crate) Rc<Client>);
 impl ReplyChannel for Channel {
     fn is_closed(&self) -> bool {
         self.0.has_gone.get()
+    }
+}
+
+pub(crate) fn reply_of(commit: &Commit<Channel>) -> &ReplyTo<Channel> {
+    match &commit.sequel {
+        Sequel::Check(check) => &check.run.reply,
+        Sequel::Respond(reply, _) => reply,
     }
 }
 
@@ -169,7 +180,7 @@ impl Node {
 
     pub(crate) fn request(&mut self, client: Rc<Client>, metadata: &Metadata) -> Outcome {
         self.pass_to_gate(GateEvent::Request(GateRequest {
-            operation: Operation::Write(client.write.clone()),
+            operation: Operation::Write(client.writes.clone()),
             metadata: metadata.clone(),
             wait: None,
             reply: ReplyTo::over(Channel(client)),
@@ -191,13 +202,14 @@ impl Node {
         };
         let mut write = ClientWrite::new(key.clone(), change);
         write.options.force = matches!(write.change, Change::Delete);
-        self.request(Client::new(write), metadata).push
+        self.request(Client::new(vec![write]), metadata).push
     }
 
     /// Like [`Self::write`], for a patch from a client without metadata.
     pub(crate) fn write_patch(&mut self, key: &Key, patch: &Patch) -> Option<WriteBatch> {
         let write = ClientWrite::new(key.clone(), Change::Patch(patch.clone().into()));
-        self.request(Client::new(write), &Metadata::default()).push
+        self.request(Client::new(vec![write]), &Metadata::default())
+            .push
     }
 
     pub(crate) fn set_link(&mut self, peer: Member, status: Option<LinkStatus>) {

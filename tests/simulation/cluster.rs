@@ -249,7 +249,7 @@ impl Cluster {
     /// write to `metadata`.
     pub(crate) async fn put(&self, at: usize, key: &str, value: &str, metadata: &mut Metadata) {
         let value = Value::new(&format!("{value:?}")).unwrap();
-        let operation = Operation::Write(ClientWrite::put(Key::new(key).unwrap(), value));
+        let operation = Operation::from(ClientWrite::put(Key::new(key).unwrap(), value));
         loop {
             match self.execute(at, operation.clone(), metadata).await {
                 ClientOutcome::Key(KeyOutcome::Created | KeyOutcome::Replaced, Some(version)) => {

@@ -66,7 +66,7 @@ fn an_expired_value_does_not_return_even_if_its_deadline_is_below_its_timestamp(
     run(async {
         let cluster = Cluster::steady(3, 1, 1).await;
         write_with_wrong_clocks(&cluster).await;
-        let put = Operation::Write(ClientWrite {
+        let put = Operation::from(ClientWrite {
             ttl_ms: Some(15_000),
             ..ClientWrite::put(Key::new("k").unwrap(), Value::new("1").unwrap())
         });

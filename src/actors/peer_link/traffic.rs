@@ -12,7 +12,7 @@ use crate::core::link::session::{LinkEffect, Reception};
 use crate::core::wire::PushResponse;
 use crate::core::wire::link::Acknowledgement;
 use crate::messages::causality::{AcknowledgementRequested, DeliverBatch, PushAcknowledged};
-use crate::messages::peers::{LivenessReported, PushWrite, PushesDelayed};
+use crate::messages::peers::{LivenessReported, OutgoingWrite, PushesDelayed};
 use crate::messages::store::ReadsShared;
 use crate::messages::view::ReceiveHeartbeat;
 
@@ -49,7 +49,7 @@ impl PeerLink {
 
     /// Queues writes for the peer, if the peer is a member and the link is steady (connected, and
     /// not just recovering from an outage). Stops at the first write that overflows the outbox.
-    pub(super) fn push_all(&mut self, mut pushes: impl Iterator<Item = PushWrite>) {
+    pub(super) fn push_all(&mut self, mut pushes: impl Iterator<Item = OutgoingWrite>) {
         let may_push = self.role == LinkRole::Member && self.is_steady();
         let now_us = self.parts.uptime.now_us();
         if let Some(session) = self.session().filter(|_| may_push)

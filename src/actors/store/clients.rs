@@ -1,36 +1,43 @@
-//! Serves the requests for one key that `Causality` has admitted: reads, checks and writes.
+//! Serves the clients' requests that `Causality` has admitted: reads, checks and writes.
 
 use actix::{Context, Handler};
 
 use super::Store;
-use crate::core::gate::ClientOutcome;
+use crate::core::gate::{AppliedRun, ClientOutcome, WriteCheck};
 use crate::core::store::EvictionTrigger;
+use crate::messages::causality::ClientChannel;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::{
-    ApplyLocalWrite, CheckWrite, ReadContributors, ReadKey, WriteChecked,
+    ApplyLocalWrites, CheckWrites, ReadContributors, ReadKey, WritesChecked,
 };
 
-impl Handler<Mail<ApplyLocalWrite>> for Store {
+impl Store {
+    fn check_writes(&mut self, check: WriteCheck<ClientChannel>) {
+        let verdicts = check.verdicts(&mut self.versions);
+        let checked = WritesChecked { check, verdicts };
+        self.parts.writes_checked.tell(checked);
+    }
+}
+
+impl Handler<Mail<ApplyLocalWrites>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ApplyLocalWrite>, ctx: &mut Context<Self>) {
-        let (message, guard) = mail.open_with_guard();
-        let ApplyLocalWrite {
-            write,
-            outcome,
-            reserved_bytes,
-            continues_span,
-            reply,
-        } = message;
-        if !continues_span {
+    fn handle(&mut self, mail: Mail<ApplyLocalWrites>, ctx: &mut Context<Self>) {
+        let (message, mut guard) = mail.open_with_guard();
+        let commit = message.commit;
+        if !message.continues_span {
+            guard.widen(commit.writes.len());
             self.count_until_persisted(guard);
         }
-        let result = self.versions.apply_local(write, outcome, reply.now());
-        self.room.release(reserved_bytes);
+        self.room.release(commit.reserved_bytes());
+        let applied = commit.apply(&mut self.versions);
         self.report_sizes();
         self.jobs
             .review_eviction(&self.versions, EvictionTrigger::ClientWrite);
-        self.respond_when_persisted(reply, result.into());
+        match applied {
+            AppliedRun::Unfinished(check) => self.check_writes(check),
+            AppliedRun::Finished(reply, outcome) => self.respond_when_persisted(reply, outcome),
+        }
         self.serve_feeds();
         self.end_message(ctx);
     }
@@ -59,19 +66,11 @@ impl Handler<Mail<ReadKey>> for Store {
     }
 }
 
-impl Handler<Mail<CheckWrite>> for Store {
+impl Handler<Mail<CheckWrites>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<CheckWrite>, ctx: &mut Context<Self>) {
-        let CheckWrite(check) = mail.open();
-        let pending = &check.pending;
-        self.versions.prepare_for(&pending.write);
-        let verdict = self
-            .versions
-            .check_write(&pending.write, check.context, pending.reply.now());
-        self.parts
-            .write_checked
-            .tell(WriteChecked { check, verdict });
+    fn handle(&mut self, mail: Mail<CheckWrites>, ctx: &mut Context<Self>) {
+        self.check_writes(mail.open().0);
         self.end_message(ctx);
     }
 }

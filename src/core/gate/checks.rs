@@ -50,6 +50,11 @@ impl OpenChecks {
         checked.changes
     }
 
+    /// True while a write to `key` is being checked.
+    pub(super) fn is_open(&self, key: &Key) -> bool {
+        self.keys.get(key).is_some()
+    }
+
     /// Counts each of `writes`, which are on their way to the store, as a change of its key.
     pub(super) fn record(&mut self, writes: &[Write]) {
         if self.keys.is_empty() {

@@ -40,13 +40,21 @@ impl<T> PatchQueues<T> {
     /// Returns `patch` if it can start at once, because no other patch of its key is in progress.
     /// Otherwise queues the patch, and [`PatchQueues::pass`] returns it later.
     pub(super) fn join(&mut self, key: &Key, patch: T) -> Option<T> {
-        if let Some(turn) = self.keys.get_mut(key) {
-            turn.push_back(patch);
-            self.waiting += 1;
-            return None;
+        if self.try_take(key) {
+            return Some(patch);
         }
-        self.keys.get_or_insert_default(key);
-        Some(patch)
+        self.keys.get_or_insert_default(key).push_back(patch);
+        self.waiting += 1;
+        None
+    }
+
+    /// Takes the turn of `key` for a patch, unless another patch has it.
+    pub(super) fn try_take(&mut self, key: &Key) -> bool {
+        let is_free = self.keys.get(key).is_none();
+        if is_free {
+            self.keys.get_or_insert_default(key);
+        }
+        is_free
     }
 
     /// Records that the key's patch in progress has ended. Returns the next queued patch, if any,

@@ -69,6 +69,8 @@ pub struct ReplyTo<C> {
     /// The shard that the replica owned when the request passed the dependency check, if the
     /// cluster has shards.
     pub shard: Option<ShardId>,
+    /// The results of the writes of a run that the store has applied so far.
+    pub earlier: Vec<KeyResult>,
 }
 
 impl<C> ReplyTo<C> {
@@ -78,6 +80,7 @@ impl<C> ReplyTo<C> {
             channel,
             admitted: Admission::default(),
             shard: None,
+            earlier: Vec::new(),
         }
     }
 
@@ -90,8 +93,10 @@ impl<C> ReplyTo<C> {
 /// An operation that a client can request.
 #[derive(Debug, Clone)]
 pub enum Operation {
-    /// Puts, patches or deletes a key.
-    Write(ClientWrite),
+    /// Puts, patches or deletes keys, in order, as a *run*. The run must not be empty. The response
+    /// has the results of its first writes: those that were made, and then at most one that was
+    /// not. Only a run without any result gets a refusal.
+    Write(Vec<ClientWrite>),
     /// Reads a key.
     Get {
         /// The key to read.
@@ -122,13 +127,28 @@ pub struct FeedStart {
     pub shard_range: ShardRange,
 }
 
+impl From<ClientWrite> for Operation {
+    fn from(write: ClientWrite) -> Self {
+        Self::Write(vec![write])
+    }
+}
+
+/// Returns the keys for which a run of these writes must have its dependencies.
+pub(super) fn scope_of<'a>(
+    mut writes: impl ExactSizeIterator<Item = &'a ClientWrite>,
+) -> RequestScope<'a> {
+    match writes.next() {
+        Some(write) if writes.len() == 0 => RequestScope::Key(&write.key),
+        _ => RequestScope::All,
+    }
+}
+
 impl Operation {
     /// Returns the keys that the operation concerns, for use in the dependency check.
     pub fn subject(&self) -> RequestScope<'_> {
         match self {
-            Self::Write(ClientWrite { key, .. }) | Self::Get { key } | Self::Query(key, _) => {
-                RequestScope::Key(key)
-            }
+            Self::Write(writes) => scope_of(writes.iter()),
+            Self::Get { key } | Self::Query(key, _) => RequestScope::Key(key),
             Self::ReadPart(_) | Self::OpenFeed(_) => RequestScope::All,
             Self::CheckDependencies => RequestScope::Any,
         }
@@ -174,8 +194,10 @@ impl ClientOutcome {
 /// The response to a [`GateRequest`].
 #[derive(Debug)]
 pub struct ClientResponse {
-    /// The result of the operation.
+    /// The result of the operation. For a run, it is that of the last write that has a result.
     pub outcome: ClientOutcome,
+    /// The results of a run's earlier writes, all of which were made.
+    pub earlier: Vec<KeyResult>,
     /// The result of checking the request's causal dependencies. It has the default value if the
     /// request failed that check or never reached it.
     pub admitted: Admission,
@@ -192,6 +214,10 @@ impl ClientResponse {
     pub fn updated_metadata(&self, sent: Metadata) -> Metadata {
         let observed = self.outcome.observed_version().map(AsRef::as_ref);
         let mut sent = sent;
+        for version in self.earlier.iter().filter_map(|it| it.state.as_ref()) {
+            sent.observe(version);
+            sent.timestamp = sent.timestamp.max(version.changed_at(self.admitted.now));
+        }
         match &self.outcome {
             ClientOutcome::Part(part) => {
                 sent.merge(&part.observed);
@@ -240,6 +266,7 @@ mod tests {
         ] {
             let response = ClientResponse {
                 outcome,
+                earlier: Vec::new(),
                 admitted: Admission {
                     gc_horizon,
                     ..Admission::default()

@@ -2,11 +2,11 @@
 //! (protocol §21).
 //!
 //! A *run* is the writes that one owner executes for one request. Within a run, a *wave* is the
-//! writes that need not wait for each other. A batch is never atomic.
+//! writes that need not wait for each other's results. A batch is never atomic.
 
 use std::collections::BTreeMap;
 
-use super::ClientWrite;
+use super::{Change, ClientWrite};
 use crate::core::id::ShardId;
 use crate::core::sharding::map::ShardMap;
 
@@ -17,9 +17,12 @@ pub const BATCH_MAX: usize = 1_000;
 /// request to the owner of its key.
 pub const ORDERED_BATCH_MAX: usize = 100;
 
-/// The most cells that a batch sends to the store at once. The limit bounds memory use, because a
+/// The most writes that go to the gate in one request. It bounds the length of an actor's step.
+pub const PIECE_WRITES_MAX: usize = 64;
+
+/// The most cells that go to the gate in one request. The limit also bounds memory use, because a
 /// cell takes five times as much memory in the store as in the parsed request.
-pub const GROUP_CELLS_MAX: usize = 2_000;
+pub const PIECE_CELLS_MAX: usize = 2_000;
 
 /// Returns the writes that may start now, grouped by shard, as indexes into `writes`. `pending`
 /// lists the writes that are left, in order. For an ordered batch, only the leading writes that
@@ -41,12 +44,9 @@ pub fn next_runs(
     runs
 }
 
-/// Divides one owner's writes into waves that run one after another, as indexes into `writes`. The
-/// writes of a wave may run concurrently, so writes to one key go into successive waves.
-pub fn waves(writes: &[ClientWrite], is_ordered: bool) -> Vec<Vec<usize>> {
-    if is_ordered {
-        return (0..writes.len()).map(|index| vec![index]).collect();
-    }
+/// Divides the writes of an unordered run into waves that run one after another, as indexes into
+/// `writes`. Writes to one key go into successive waves.
+pub fn waves(writes: &[ClientWrite]) -> Vec<Vec<usize>> {
     let mut waves: Vec<Vec<usize>> = Vec::new();
     let mut counts = BTreeMap::new();
     for (index, write) in writes.iter().enumerate() {
@@ -60,23 +60,23 @@ pub fn waves(writes: &[ClientWrite], is_ordered: bool) -> Vec<Vec<usize>> {
     waves
 }
 
-/// Divides `wave`, a set of independent writes, into the groups that go to the store at once. A
-/// group has at most [`GROUP_CELLS_MAX`] cells, unless the group consists of a single larger patch.
-pub fn groups<'a>(
-    writes: &'a [ClientWrite],
-    mut wave: &'a [usize],
-) -> impl Iterator<Item = &'a [usize]> {
-    std::iter::from_fn(move || {
-        let mut cells = 0;
-        let fitting = wave.iter().take_while(|index| {
-            cells += writes[**index]
-                .change
-                .as_patch()
-                .map_or(0, |it| it.cell_count());
-            cells <= GROUP_CELLS_MAX
-        });
-        wave.split_off(..fitting.count().max(1))
-    })
+/// Returns the first of the writes at `indexes`, as many as go to the gate in one request. Only a
+/// single write may have more than [`PIECE_CELLS_MAX`] cells.
+pub fn first_piece(writes: &[ClientWrite], indexes: &[usize]) -> Vec<ClientWrite> {
+    let mut piece = Vec::with_capacity(indexes.len().min(PIECE_WRITES_MAX));
+    let mut cells = 0;
+    for write in indexes.iter().take(PIECE_WRITES_MAX).map(|it| &writes[*it]) {
+        cells += match &write.change {
+            Change::Patch(patch) => patch.cell_count(),
+            Change::Edit(edit) => edit.part_count(),
+            _ => 0,
+        };
+        if cells > PIECE_CELLS_MAX && !piece.is_empty() {
+            break;
+        }
+        piece.push(write.clone());
+    }
+    piece
 }
 
 #[cfg(test)]
@@ -109,18 +109,19 @@ mod tests {
     #[test]
     fn writes_to_one_key_are_in_successive_waves() {
         let writes = deletes(&["a", "b", "a", "a", "b"].map(|it| Key::new(it).unwrap()));
-        assert_eq!(waves(&writes, false), [vec![0, 1], vec![2, 4], vec![3]]);
-        assert_eq!(waves(&writes[..2], true), [[0], [1]]);
+        assert_eq!(waves(&writes), [vec![0, 1], vec![2, 4], vec![3]]);
     }
 
     #[test]
-    fn a_group_has_few_cells_or_one_patch() {
+    fn a_piece_has_few_writes_and_few_cells_or_one_patch() {
         let add = |count| {
             let members = vec![("m".into(), true); count];
             ClientWrite::patch(crate::core::id::Key::placeholder(), Patch::Members(members))
         };
-        let writes = [GROUP_CELLS_MAX - 1, 1, 1, GROUP_CELLS_MAX + 1, 1].map(add);
-        let groups: Vec<_> = groups(&writes, &[0, 1, 2, 3, 4]).collect();
-        assert_eq!(groups, [&[0, 1][..], &[2], &[3], &[4]]);
+        let writes = [PIECE_CELLS_MAX - 1, 1, 1, PIECE_CELLS_MAX + 1, 1].map(add);
+        let all = [0, 1, 2, 3, 4];
+        let lengths = [0, 2, 3, 4].map(|first| first_piece(&writes, &all[first..]).len());
+        assert_eq!(lengths, [2, 1, 1, 1]);
+        assert_eq!(first_piece(&writes, &[1; 100]).len(), PIECE_WRITES_MAX);
     }
 }

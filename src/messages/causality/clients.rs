@@ -56,6 +56,7 @@ impl ClientReply {
     pub fn send(self, outcome: ClientOutcome) {
         let _ = self.channel.response.send(ClientResponse {
             outcome,
+            earlier: self.earlier,
             admitted: self.admitted,
             shard: self.shard,
         });

@@ -15,7 +15,7 @@ use super::ops::{answers, edits, pops};
 use crate::core::id::Key;
 use crate::core::request::RedisType::List;
 use crate::core::request::{
-    Answer, AnswerPart, Edit, ElementSearch, KeyOutcome, KeyQuery, MemberRange, Push,
+    Answer, AnswerPart, ClientWrite, Edit, ElementSearch, KeyOutcome, KeyQuery, MemberRange, Push,
 };
 use crate::core::write::Value;
 use crate::core::write::boxes::integer;
@@ -71,6 +71,32 @@ pub(crate) fn is_large_push(request: &Request, limit: usize) -> bool {
     request.count() > edits::PIECE_PARTS + 2 || edits::may_need_pieces(request, limit)
 }
 
+fn new_elements(end: ListEnd, values: Vec<Value>) -> Edit {
+    Edit::Push(Push {
+        end,
+        values,
+        nonce: random::any(),
+        is_move: false,
+    })
+}
+
+/// Returns the single write for LPUSH or RPUSH, or `None` if the push may need several.
+pub(super) fn to_write(call: Call, end: ListEnd, limit: usize) -> Option<ClientWrite> {
+    if is_large_push(call.request, limit) {
+        return None;
+    }
+    let encode = |bytes| stored::encode_field(bytes, limit).ok();
+    let values = call
+        .request
+        .arguments(2)
+        .map(encode)
+        .collect::<Option<_>>()?;
+    Some(ClientWrite::edit(
+        call.key().clone(),
+        new_elements(end, values),
+    ))
+}
+
 /// Runs LPUSH or RPUSH. If `must_exist` is true, it runs LPUSHX or RPUSHX, which create no list.
 pub(crate) async fn push(
     context: &mut Context<'_>,
@@ -95,13 +121,8 @@ pub(crate) async fn push(
         // is evicted in between, the remaining writes thus do not create a partial list.
         let must_exist =
             must_exist || piece.start > 0 && context.port.evictable.contains(call.key());
-        let push = Push {
-            end,
-            values: values[piece].to_vec(),
-            nonce: random::any(),
-            is_move: false,
-        };
-        let outcome = edits::write(context, call.key(), Edit::Push(push), must_exist).await;
+        let push = new_elements(end, values[piece].to_vec());
+        let outcome = edits::write(context, call.key(), push, must_exist).await;
         let outcome = outcome.map_err(|it| progress.explain(it))?;
         progress.record(outcome);
         length = outcome.count();
@@ -213,12 +234,22 @@ pub(crate) fn lrange(call: Call) -> CommandResult<Query> {
 /// Reads the list element whose index is given by argument 2. As in Redis, an invalid index is an
 /// error only if the list exists.
 async fn indexed(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<Option<Answer>> {
-    let index = call.integer(2);
-    let query = index
-        .as_ref()
-        .map_or(KeyQuery::Outline, |it| between(*it, *it));
-    let answer = ask(context, call.key(), query).await?;
-    answer.map(|it| index.map(|_| it)).transpose()
+    match element_query(call) {
+        Ok(query) => ask(context, call.key(), query.request).await,
+        Err(error) => {
+            let outline = ask(context, call.key(), KeyQuery::Outline).await?;
+            outline.map_or(Ok(None), |_| Err(error))
+        }
+    }
+}
+
+/// Returns the query of a LINDEX whose index is valid.
+pub(crate) fn element_query(call: Call) -> CommandResult<Query> {
+    let index = call.integer(2)?;
+    Ok(Query {
+        request: between(index, index),
+        reply: ONE,
+    })
 }
 
 pub(crate) async fn lindex(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {

@@ -7,10 +7,14 @@ use super::keys::expiry;
 use super::ops::edits::EditCommand;
 use super::ops::lifetime::TimeUnit;
 use super::ops::queries::Query;
-use super::strings::set;
-use crate::core::request::{ClientWrite, KeyOutcome};
+use super::strings::{self, set};
+use super::{increments, lists};
+use crate::core::request::{ClientWrite, KeyOutcome, RedisType};
+use crate::core::wire::forward::WriteReceipt;
+use crate::core::write::element::ListEnd;
 use crate::redis::resp::error::CommandResult;
 use crate::redis::resp::output::Output;
+use crate::service::ServiceError;
 
 /// How a command takes part in a *run*, a batch of consecutive commands of a pipeline.
 #[derive(Debug, Clone, Copy)]
@@ -31,6 +35,11 @@ pub(crate) enum SingleWrite {
     Expire(TimeUnit),
     Delete,
     Edit(EditCommand),
+    /// INCR or INCRBY if the sign is 1, and DECR or DECRBY if it is -1.
+    Increment(i64),
+    /// HINCRBY or ZINCRBY.
+    IncrementPart(RedisType),
+    Push(ListEnd),
 }
 
 impl SingleWrite {
@@ -43,14 +52,33 @@ impl SingleWrite {
             Self::Expire(unit) => expiry::to_write(call, unit),
             Self::Delete => Some(deletion(call.key())),
             Self::Edit(command) => command.to_write(call, limit),
+            Self::Increment(sign) => {
+                let amount = strings::amount_of(call, sign).ok()?;
+                Some(strings::increment(call.key(), amount))
+            }
+            Self::IncrementPart(kind) => increments::to_write(call, kind, limit),
+            Self::Push(end) => lists::to_write(call, end, limit),
         }
     }
 
-    pub(crate) fn reply(self, outcome: KeyOutcome, out: &mut Output) -> CommandResult {
-        match (self, outcome) {
-            (_, KeyOutcome::Rejected(error)) => return Err(error.into()),
+    /// Replies to a write that has met no conflict and no rejection.
+    pub(crate) fn reply(
+        self,
+        call: Call,
+        receipt: &WriteReceipt,
+        out: &mut Output,
+    ) -> CommandResult {
+        match (self, receipt.outcome) {
             (Self::Set | Self::SetFor(_) | Self::Edit(EditCommand::Hmset), _) => out.ok(),
-            _ => out.integer(outcome.count()),
+            (Self::Increment(sign), outcome) => {
+                let amount = strings::amount_of(call, sign)?;
+                let count = strings::reported_count(outcome, amount, receipt.counter);
+                out.integer(count.ok_or(ServiceError::ActorStopped)?);
+            }
+            (Self::IncrementPart(kind), KeyOutcome::Added(sum)) => {
+                increments::reply(out, kind, sum)?;
+            }
+            (_, outcome) => out.integer(outcome.count()),
         }
         Ok(())
     }

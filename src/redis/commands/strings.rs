@@ -9,6 +9,7 @@ use super::ops::answers;
 use super::ops::lifetime::{Lifetime, TimeOption};
 use super::ops::removal::remove_seen;
 use super::ops::string_edit::{self, StringEdit};
+use crate::core::id::Key;
 use crate::core::request::{ClientWrite, KeyOutcome, RedisType};
 use crate::core::write::patch::Patch;
 use crate::redis::keyspace::stored;
@@ -128,18 +129,23 @@ pub(crate) async fn getdel(context: &mut Context<'_>, call: Call<'_>) -> Command
     Ok(())
 }
 
-pub(crate) async fn incrby(context: &mut Context<'_>, call: Call<'_>, sign: i64) -> CommandResult {
+/// Returns the amount of INCR or INCRBY if `sign` is 1, and that of DECR or DECRBY if it is -1.
+pub(super) fn amount_of(call: Call, sign: i64) -> CommandResult<i64> {
+    if call.request.count() == 2 {
+        return Ok(sign);
+    }
     let amount = call.integer(2)?.checked_mul(sign);
-    incr(
-        context,
-        call,
-        amount.ok_or(CommandError::invalid("decrement would overflow"))?,
-    )
-    .await
+    amount.ok_or(CommandError::invalid("decrement would overflow"))
 }
 
-pub(crate) async fn incr(context: &mut Context<'_>, call: Call<'_>, amount: i64) -> CommandResult {
-    let write = ClientWrite::patch(call.key().clone(), Patch::Increment { amount, id: None });
+pub(super) fn increment(key: &Key, amount: i64) -> ClientWrite {
+    ClientWrite::patch(key.clone(), Patch::Increment { amount, id: None })
+}
+
+/// INCR, DECR, INCRBY and DECRBY.
+pub(crate) async fn incr(context: &mut Context<'_>, call: Call<'_>, sign: i64) -> CommandResult {
+    let amount = amount_of(call, sign)?;
+    let write = increment(call.key(), amount);
     let response = match context.try_write(write).await {
         Err(CommandError::WrongType) => {
             let head = Box::pin(answers::outline(context, call.key())).await?;
@@ -153,11 +159,7 @@ pub(crate) async fn incr(context: &mut Context<'_>, call: Call<'_>, amount: i64)
         }
         result => result?,
     };
-    // Any fraction of the sum is dropped. There can be one if another site's INCRBYFLOAT has
-    // arrived since the value was checked.
-    let sum = response
-        .value
-        .and_then(|it| it.value.json().split('.').next()?.parse().ok());
+    let sum = response.value.and_then(|it| it.value.whole_number());
     let count = reported_count(response.outcome, amount, sum);
     context
         .out
@@ -170,7 +172,7 @@ pub(crate) async fn incr(context: &mut Context<'_>, call: Call<'_>, amount: i64)
 /// The increment that creates a counter gets its own `amount` as the reply, even if `sum` already
 /// includes another replica's increment. Clients recognize a new counter by that reply, and send
 /// EXPIRE only then.
-fn reported_count(outcome: KeyOutcome, amount: i64, sum: Option<i128>) -> Option<i128> {
+pub(super) fn reported_count(outcome: KeyOutcome, amount: i64, sum: Option<i128>) -> Option<i128> {
     match outcome {
         KeyOutcome::Patched { is_created: true } => Some(amount.into()),
         _ => sum.map(|it| it.clamp(i64::MIN.into(), i64::MAX.into())),

@@ -97,13 +97,13 @@ const STRINGS: &[CommandSpec] = &[
     command("GETRANGE", 4, First, Read, awaited!(strings::getrange)),
     command("SUBSTR", 4, First, Read, awaited!(strings::getrange)),
     command("INCR", 2, First, Count, awaited!(strings::incr, 1))
-        .with(Flags::CARRIES_EXPIRY),
+        .with(Flags::CARRIES_EXPIRY).sharing(Sharing::Write(SingleWrite::Increment(1))),
     command("DECR", 2, First, Count, awaited!(strings::incr, -1))
-        .with(Flags::CARRIES_EXPIRY),
-    command("INCRBY", 3, First, Count, awaited!(strings::incrby, 1))
-        .with(Flags::CARRIES_EXPIRY),
-    command("DECRBY", 3, First, Count, awaited!(strings::incrby, -1))
-        .with(Flags::CARRIES_EXPIRY),
+        .with(Flags::CARRIES_EXPIRY).sharing(Sharing::Write(SingleWrite::Increment(-1))),
+    command("INCRBY", 3, First, Count, awaited!(strings::incr, 1))
+        .with(Flags::CARRIES_EXPIRY).sharing(Sharing::Write(SingleWrite::Increment(1))),
+    command("DECRBY", 3, First, Count, awaited!(strings::incr, -1))
+        .with(Flags::CARRIES_EXPIRY).sharing(Sharing::Write(SingleWrite::Increment(-1))),
     command("SETNX", 3, First, LocalReplace, awaited!(set::setnx)),
     command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)).with(Flags::LOOKUP)
         .grouped_if(set::exchanges_integer),
@@ -193,7 +193,7 @@ const HASHES: &[CommandSpec] = &[
     command("HSETNX", 4, First, LocalUpdate, awaited!(hashes::hsetnx))
         .with(Flags::LOOKUP),
     command("HINCRBY", 4, First, Add, awaited!(increments::hincrby))
-        .with(Flags::CARRIES_EXPIRY),
+        .with(Flags::CARRIES_EXPIRY).sharing(Sharing::Write(SingleWrite::IncrementPart(Hash))),
     command("HINCRBYFLOAT", 4, First, Add, awaited!(increments::hincrbyfloat)),
     command("HRANDFIELD", -2, First, Read, Ask(|call| Query::for_sample(call, Hash, Some("WITHVALUES")))),
     refused("HEXPIRE", reasons::LATER),
@@ -265,7 +265,8 @@ const SORTED_SETS: &[CommandSpec] = &[
         .with(Flags::LISTS),
     command("ZSCAN", -3, First, Read, awaited!(scans::scan_parts, SortedSet)).with(Flags::SCAN)
         .with(Flags::LISTS).with(Flags::VALUES),
-    command("ZINCRBY", 4, First, Add, awaited!(increments::zincrby, ScoreOptions::default())),
+    command("ZINCRBY", 4, First, Add, awaited!(increments::zincrby, ScoreOptions::default()))
+        .sharing(Sharing::Write(SingleWrite::IncrementPart(SortedSet))),
     command("ZRANDMEMBER", -2, First, Read, Ask(|call| Query::for_sample(call, SortedSet, Some("WITHSCORES")))),
     command("ZPOPMIN", -2, First, LocalUpdate, awaited!(sorted_sets::pop, false)).with(Flags::POPS_MEMBERS)
         .with(Flags::LISTS).with(Flags::REMOVES).with(Flags::SWEEPS).with(Flags::VALUES),
@@ -302,14 +303,17 @@ const SORTED_SETS: &[CommandSpec] = &[
 #[rustfmt::skip]
 const LISTS: &[CommandSpec] = &[
     command("LPUSH", -3, First, Update, awaited!(lists::push, Head, false))
-        .with(Flags::ADDS).grouped_if(lists::is_large_push),
+        .with(Flags::ADDS).grouped_if(lists::is_large_push)
+        .sharing(Sharing::Write(SingleWrite::Push(Head))),
     command("RPUSH", -3, First, Update, awaited!(lists::push, Tail, false))
-        .with(Flags::ADDS).grouped_if(lists::is_large_push),
+        .with(Flags::ADDS).grouped_if(lists::is_large_push)
+        .sharing(Sharing::Write(SingleWrite::Push(Tail))),
     command("LPUSHX", -3, First, Update, awaited!(lists::push, Head, true)).grouped_if(lists::is_large_push),
     command("RPUSHX", -3, First, Update, awaited!(lists::push, Tail, true)).grouped_if(lists::is_large_push),
     command("LLEN", 2, First, Read, fact!(KeyFact::Length(List))),
     command("LRANGE", 4, First, Read, Ask(lists::lrange)),
-    command("LINDEX", 3, First, Read, awaited!(lists::lindex)),
+    command("LINDEX", 3, First, Read, awaited!(lists::lindex))
+        .sharing(Sharing::Query(lists::element_query)),
     command("LPOS", -3, First, Read, awaited!(lists::lpos)),
     command("LSET", 4, First, LocalUpdate, awaited!(lists::lset)),
     command("LINSERT", 5, First, LocalUpdate, awaited!(lists::linsert)),
@@ -348,8 +352,8 @@ const STREAMS: &[CommandSpec] = &[
     command("XTRIM", -4, First, LocalUpdate, awaited!(streams::xtrim))
         .with(Flags::HANDS_OUT).with(Flags::REMOVES).with(Flags::SWEEPS),
     command("XLEN", 2, First, Read, fact!(KeyFact::Length(Stream))),
-    command("XRANGE", -4, First, Read, awaited!(reading::xrange, false)),
-    command("XREVRANGE", -4, First, Read, awaited!(reading::xrange, true)),
+    command("XRANGE", -4, First, Read, Ask(|call| reading::xrange(call, false))),
+    command("XREVRANGE", -4, First, Read, Ask(|call| reading::xrange(call, true))),
     command("XREAD", -4, Streams, Read, awaited!(reading::xread)).blocking(Blocking::Read),
     refused("XACK", reasons::CONSUMER_GROUPS),
     refused("XAUTOCLAIM", reasons::CONSUMER_GROUPS),

@@ -1,7 +1,7 @@
 //! Executes a *run*: the writes of a batch that belong to this node's shard (protocol §21).
 //!
-//! Each write is an ordinary request to `Causality`, but its response does not wait for the disk.
-//! The run waits once, at its end, for the disk and for other replicas.
+//! The writes go to `Causality` in pieces, whose responses do not wait for the disk. The run waits
+//! once, at its end, for the disk and for other replicas.
 
 use std::sync::Arc;
 
@@ -11,13 +11,14 @@ use crate::core::gate::{ClientOutcome, ClientResponse};
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::core::metadata::Metadata;
-use crate::core::request::batch::{groups, waves};
+use crate::core::request::ClientRefusal;
+use crate::core::request::batch::{first_piece, waves};
 use crate::core::wire::forward::{LossReport, RunResponse, WriteReceipt, WriteRun};
 use crate::service::error::ServiceError;
 use crate::service::handle::NodeHandle;
 
-/// Executes a run (the writes of a batch that belong to one shard) in waves, which are sets of
-/// writes that can run concurrently. Stops after the first wave in which a write is refused.
+/// Executes a run (the writes of a batch that belong to one shard). An ordered run stops at its
+/// first refusal or conflict. Any other run stops after the first wave in which a write is refused.
 ///
 /// # Errors
 /// The first refusal, if no write was executed. After [`ServiceError::ActorStopped`], any of the
@@ -44,10 +45,18 @@ pub(in crate::service) async fn apply<'a>(
         },
         run,
         refusal: None,
-        unpersisted: Vec::new(),
+        has_stopped: false,
+        persisted: None,
     };
-    for wave in waves(&run.writes, run.is_ordered) {
-        if !execution.run_wave(&wave).await? {
+    let waves = match (run.is_ordered, run.waived.is_empty()) {
+        (false, _) => waves(&run.writes),
+        (true, true) => vec![(0..run.writes.len()).collect()],
+        // A write may have to be repeated without the waiver, before the next one starts.
+        (true, false) => (0..run.writes.len()).map(|index| vec![index]).collect(),
+    };
+    for wave in waves {
+        execution.run_wave(wave).await?;
+        if execution.refusal.is_some() || execution.has_stopped {
             break;
         }
     }
@@ -61,104 +70,102 @@ pub(in crate::service) struct RunExecution<'a> {
     run: &'a WriteRun,
     pub(in crate::service) response: RunResponse,
     pub(in crate::service) refusal: Option<ServiceError>,
-    pub(in crate::service) unpersisted: Vec<(WriteId, oneshot::Receiver<()>)>,
+    /// True once no further write may start.
+    has_stopped: bool,
+    /// Signalled once the latest write is on disk, and so are the earlier ones.
+    pub(in crate::service) persisted: Option<oneshot::Receiver<()>>,
 }
 
 impl RunExecution<'_> {
-    /// Executes the writes at the indexes in `wave`, which may run concurrently. Returns false if
-    /// no further wave may be executed: after a refusal, or after a conflict in an ordered batch.
-    async fn run_wave(&mut self, wave: &[usize]) -> Result<bool, ServiceError> {
+    /// Executes the writes at the indexes in `wave`. Those that may skip the waived dependencies go
+    /// first.
+    async fn run_wave(&mut self, mut wave: Vec<usize>) -> Result<(), ServiceError> {
         let writes = &self.run.writes;
-        let mut strict = wave.to_vec();
         if !self.run.waived.is_empty() {
-            let mut plain = wave.to_vec();
+            let mut plain = wave.clone();
             plain.retain(|index| writes[*index].may_waive());
-            self.submit(&plain, self.response.metadata.clone()).await?;
+            self.submit(&plain, true).await?;
             let receipts = &mut self.response.receipts;
-            strict.retain(|index| {
+            wave.retain(|index| {
                 let voided =
                     receipts[*index].take_if(|it| writes[*index].is_waiver_voided_by(it.outcome));
                 voided.is_some() || !writes[*index].may_waive()
             });
         }
-        let mut metadata = self.response.metadata.clone();
-        if !self.run.waived.is_empty() {
-            Arc::make_mut(&mut metadata.deps)
-                .clock
-                .merge(&self.run.waived);
-        }
-        self.submit(&strict, metadata).await?;
-        let has_conflict = |index: &usize| {
-            self.response.receipts[*index].is_some_and(|it| it.outcome.is_conflict())
-        };
-        Ok(self.refusal.is_none() && !(self.run.is_ordered && wave.iter().any(has_conflict)))
+        self.submit(&wave, self.run.waived.is_empty()).await
     }
 
-    /// Sends the writes at `indexes` to `Causality`, and records their responses.
-    async fn submit(&mut self, indexes: &[usize], metadata: Metadata) -> Result<(), ServiceError> {
+    /// Sends the writes at `indexes` to `Causality` in order, and records their results.
+    async fn submit(&mut self, mut indexes: &[usize], may_waive: bool) -> Result<(), ServiceError> {
         let run = self.run;
-        for group in groups(&run.writes, indexes) {
-            self.submit_at_once(group, &metadata).await?;
-        }
-        Ok(())
-    }
-
-    async fn submit_at_once(
-        &mut self,
-        indexes: &[usize],
-        metadata: &Metadata,
-    ) -> Result<(), ServiceError> {
-        let start = |index: &usize| {
-            let mut write = self.run.writes[*index].clone();
-            write.waive(self.run.waived.highest());
-            (self.handle).start_write(write, metadata.clone(), self.run.wait)
-        };
-        let started: Vec<_> = indexes.iter().map(start).collect();
-        for (index, channels) in indexes.iter().zip(started) {
-            let result = match channels {
+        while !indexes.is_empty() && !self.has_stopped {
+            let mut metadata = self.response.metadata.clone();
+            if !may_waive {
+                Arc::make_mut(&mut metadata.deps).clock.merge(&run.waived);
+            }
+            let mut piece = first_piece(&run.writes, indexes);
+            if !run.waived.is_empty() {
+                let waived_upto = run.waived.highest();
+                for write in &mut piece {
+                    write.waive(waived_upto);
+                }
+            }
+            let result = match self.handle.start_writes(piece, metadata.clone(), run.wait) {
                 Ok((response, persisted)) => {
                     let response = response.await.map_err(|_| ServiceError::ActorStopped)?;
-                    self.record(*index, &response, metadata, persisted)
+                    self.record(indexes, &response, &metadata, persisted)
                 }
                 Err(error) => Err(error),
             };
-            match result {
-                Ok(receipt) => self.response.receipts[*index] = Some(receipt),
-                Err(refusal) => drop(self.refusal.get_or_insert(refusal)),
-            }
+            let count = result.unwrap_or_else(|refusal| {
+                self.record_refusal(refusal);
+                1
+            });
+            indexes = &indexes[count..];
         }
         Ok(())
     }
 
+    /// Records the results of the first writes at `indexes`, and returns their number.
     fn record(
         &mut self,
-        index: usize,
+        indexes: &[usize],
         response: &ClientResponse,
         sent: &Metadata,
         persisted: oneshot::Receiver<()>,
-    ) -> Result<WriteReceipt, ServiceError> {
-        let receipt = match &response.outcome {
-            ClientOutcome::Key(outcome, state) => WriteReceipt::of(
-                &self.run.writes[index],
-                *outcome,
-                state.as_deref(),
-                response.admitted.now,
-            ),
+    ) -> Result<usize, ServiceError> {
+        let (outcome, state) = match &response.outcome {
+            ClientOutcome::Key(outcome, state) => (*outcome, state),
             ClientOutcome::Refused(refusal) => return Err(refusal.clone().into()),
             _ => return Err(ServiceError::ActorStopped),
         };
-        self.unpersisted
-            .extend(receipt.id.map(|id| (id, persisted)));
+        let earlier = response.earlier.iter().map(|it| (it.outcome, &it.state));
+        for (index, (outcome, state)) in indexes.iter().zip(earlier.chain([(outcome, state)])) {
+            let write = &self.run.writes[*index];
+            let receipt = WriteReceipt::of(write, outcome, state.as_deref(), response.admitted.now);
+            self.response.receipts[*index] = Some(receipt);
+        }
+        if outcome.is_write() || !response.earlier.is_empty() {
+            self.persisted = Some(persisted);
+        }
+        self.has_stopped = self.run.is_ordered && outcome.is_conflict();
         self.response
             .lost
             .merge(response.admitted.loss_report(sent));
         let metadata = &mut self.response.metadata;
-        let so_far = Metadata {
-            deps: std::mem::replace(&mut metadata.deps, sent.deps.clone()),
-            ..*metadata
-        };
-        *metadata = response.updated_metadata(so_far);
-        Ok(receipt)
+        *metadata = response.updated_metadata(metadata.clone());
+        Ok(response.earlier.len() + 1)
+    }
+
+    /// A lack of room concerns only one write, because the next may be smaller or a delete. Any
+    /// other refusal would meet the next write too.
+    fn record_refusal(&mut self, refusal: ServiceError) {
+        let lacks_room = matches!(
+            refusal,
+            ServiceError::Refused(ClientRefusal::StoreFull | ClientRefusal::Evicting)
+        );
+        self.has_stopped = self.run.is_ordered || !lacks_room;
+        self.refusal.get_or_insert(refusal);
     }
 
     /// Returns the executed writes that other replicas must confirm. The list is empty unless the
@@ -182,7 +189,7 @@ impl RunExecution<'_> {
         {
             return Err(refusal);
         }
-        for (_, persisted) in self.unpersisted {
+        if let Some(persisted) = self.persisted {
             persisted.await.map_err(|_| ServiceError::ActorStopped)?;
         }
         if !uncopied.is_empty() {

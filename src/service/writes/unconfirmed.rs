@@ -5,6 +5,7 @@ use tokio::sync::oneshot;
 use crate::core::gate::ClientOutcome;
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
+use crate::core::metadata::Metadata;
 use crate::core::request::batch::BATCH_MAX;
 use crate::core::wire::forward::{KvsRequest, KvsResponse, RunResponse, WriteConcern, WriteRun};
 use crate::service::error::ServiceError;
@@ -39,14 +40,9 @@ impl Unconfirmed {
         let Some(write) = request.operation.as_write().filter(|_| must_wait) else {
             return local::execute(handle, request).await;
         };
-        // Waiting for the replicas here keeps `uncopied` short. Inside a span (an atomic set of
-        // writes) such a wait is impossible, because writes reach the peers only when the span
-        // ends. The span has its own size limit.
-        if self.uncopied.len() >= BATCH_MAX && !request.metadata.is_in_span {
-            self.await_copies(handle, concern).await;
-        }
+        self.make_room(handle, &request.metadata, concern).await;
         let (response, persisted) =
-            handle.start_write(write.clone(), request.metadata.clone(), request.wait)?;
+            handle.start_writes(vec![write.clone()], request.metadata.clone(), request.wait)?;
         let response = response.await.map_err(|_| ServiceError::ActorStopped)?;
         match &response.outcome {
             ClientOutcome::Refused(refusal) => return Err(refusal.clone().into()),
@@ -68,11 +64,21 @@ impl Unconfirmed {
         handle: &NodeHandle,
         run: &WriteRun,
     ) -> Result<(RunResponse, Option<ServiceError>), ServiceError> {
+        self.make_room(handle, &run.metadata, run.write_concern)
+            .await;
         let execution = write_run::apply(handle, run).await?;
         self.uncopied.extend(execution.uncopied());
-        let latest = execution.unpersisted.into_iter().max_by_key(|it| it.0);
-        self.persisted = latest.map(|it| it.1).or(self.persisted.take());
+        self.persisted = execution.persisted.or(self.persisted.take());
         Ok((execution.response, execution.refusal))
+    }
+
+    /// Waits for the replicas if `uncopied` is long. Inside a span (an atomic set of writes) such a
+    /// wait is impossible, because writes reach the peers only when the span ends. The span has its
+    /// own size limit.
+    async fn make_room(&mut self, handle: &NodeHandle, sent: &Metadata, concern: WriteConcern) {
+        if self.uncopied.len() >= BATCH_MAX && !sent.is_in_span {
+            self.await_copies(handle, concern).await;
+        }
     }
 
     /// Records the number of replicas that have confirmed a write, if the write has waited for any.

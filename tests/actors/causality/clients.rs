@@ -17,14 +17,14 @@ use causet::messages::lifecycle::MemoryMeasured;
 
 use super::fixtures::{
     HOUR_MS, address, approved, at, delete, deps, get, id, key, list, metadata, only, put, refusal,
-    unmet, value, write, writer,
+    unmet, value, write, writer, writes_of,
 };
 use super::harness::{CONFIG, Harness, Setup, ToBroadcaster, ToStore};
 use crate::support::{answered, in_virtual_time, pass};
 use causet::core::request::{KeyOutcome, KeyQuery};
 
 fn conditional_put() -> Operation {
-    Operation::Write(ClientWrite {
+    Operation::from(ClientWrite {
         if_unchanged: Some(7),
         ..ClientWrite::put(key("k"), value())
     })
@@ -40,8 +40,8 @@ fn a_write_gets_the_next_timestamp_and_goes_to_the_store_and_the_peers() {
         assert_eq!(*second.version.deps, deps(&[first.id()]));
         assert_eq!(second.version.content, Content::Value(value()));
 
-        let pushes = take!(node.broadcaster, ToBroadcaster::PushWrite);
-        let chain = pushes.iter().map(|push| &push.pushed);
+        let pushes = take!(node.broadcaster, ToBroadcaster::PushWrites);
+        let chain = pushes.iter().map(|push| &push.writes[0].pushed);
         let chain: Vec<_> = chain.map(|it| (it.previous_timestamp, &it.write)).collect();
         assert_eq!(chain, [(Timestamp::ZERO, &first), (at(501), &second)]);
         let peers = BTreeSet::from([address(2), address(3)]);
@@ -58,8 +58,8 @@ fn a_time_to_live_counts_from_the_time_of_the_write() {
             ttl_ms: Some(3_000),
             ..ClientWrite::put(key("k"), value())
         };
-        let _response = node.submit(Operation::Write(expiring), &[]).await;
-        let write = only(take!(node.store, ToStore::ApplyLocalWrite)).write;
+        let _response = node.submit(Operation::from(expiring), &[]).await;
+        let write = only(node.committed());
         assert_eq!(write.version.content, Content::Expiring(value(), at(3_501)));
     });
 }
@@ -117,8 +117,8 @@ fn a_write_with_unmet_dependencies_is_refused_and_leaves_no_gap() {
         let node = Harness::serving().await;
         assert_eq!(node.refused(put(), &[id(2, 1)]).await, unmet(&[id(2, 1)]));
         node.put(&[]).await;
-        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrite));
-        assert_eq!(push.pushed.previous_timestamp, Timestamp::ZERO);
+        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrites));
+        assert_eq!(push.writes[0].pushed.previous_timestamp, Timestamp::ZERO);
     });
 }
 
@@ -142,13 +142,16 @@ fn a_delete_becomes_a_tombstone_once_the_store_confirms_that_the_key_exists() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let mut response = node.submit(delete(), &[]).await;
-        let check = only(take!(node.store, ToStore::CheckWrite));
+        let check = only(take!(node.store, ToStore::CheckWrites));
         assert_eq!(node.applied(), []);
 
         node.send(approved(check)).await;
-        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrite));
-        assert_eq!(push.pushed.write.version.content, Content::Tombstone);
-        assert_eq!(node.applied(), [push.pushed.write.id()]);
+        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrites));
+        assert_eq!(
+            push.writes[0].pushed.write.version.content,
+            Content::Tombstone
+        );
+        assert_eq!(node.applied(), [push.writes[0].pushed.write.id()]);
         assert!(answered(&mut response).is_none(), "the store answers");
     });
 }
@@ -158,13 +161,13 @@ fn a_condition_is_checked_again_if_the_key_was_written_during_the_check() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let _response = node.submit(conditional_put(), &[]).await;
-        let outdated = only(take!(node.store, ToStore::CheckWrite));
+        let outdated = only(take!(node.store, ToStore::CheckWrites));
         node.push(write(id(2, 1), &[])).await;
         node.send(approved(outdated)).await;
         assert_eq!(node.applied(), [id(2, 1)]);
 
-        let current = only(take!(node.store, ToStore::CheckWrite));
-        assert_eq!(current.0.pending.write.if_unchanged, Some(7));
+        let current = only(take!(node.store, ToStore::CheckWrites));
+        assert_eq!(current.0.run.writes[0].if_unchanged, Some(7));
         node.send(approved(current)).await;
         assert_eq!(node.applied(), [id(2, 1), id(1, 504)]);
     });
@@ -176,7 +179,7 @@ fn nothing_is_written_for_a_client_that_has_disconnected() {
         let node = Harness::serving().await;
         drop(node.request(put(), Metadata::default(), None));
         drop(node.submit(delete(), &[]).await);
-        let check = only(take!(node.store, ToStore::CheckWrite));
+        let check = only(take!(node.store, ToStore::CheckWrites));
         node.send(approved(check)).await;
         assert!(node.store.borrow().is_empty());
         assert!(node.broadcaster.borrow().is_empty());
@@ -199,7 +202,7 @@ fn a_full_disk_refuses_only_puts() {
         let _delete = node.submit(delete(), &[]).await;
         assert!(matches!(
             node.store.borrow()[..],
-            [ToStore::ReadKey(_), ToStore::CheckWrite(_)]
+            [ToStore::ReadKey(_), ToStore::CheckWrites(_)]
         ));
 
         node.send(StoreLimitCrossed {
@@ -228,10 +231,10 @@ fn a_timestamp_beyond_the_allowed_drift_refuses_a_write_but_not_a_read() {
         let _put = node.request(put(), ahead(drift_ms), None);
         pass(1).await;
         let record = node.store.borrow();
-        let [ToStore::ReadKey(_), ToStore::ApplyLocalWrite(local)] = &record[..] else {
+        let [ToStore::ReadKey(_), ToStore::ApplyLocalWrites(local)] = &record[..] else {
             panic!("expected a read and a write, got {record:?}");
         };
-        assert!(local.write.id().timestamp > ahead(drift_ms).timestamp);
+        assert!(writes_of(local)[0].id().timestamp > ahead(drift_ms).timestamp);
     });
 }
 
@@ -284,7 +287,7 @@ fn after_a_pause_of_the_process_a_write_whose_wait_has_run_out_is_refused() {
         pass(1).await;
         assert!(matches!(
             node.store.borrow()[..],
-            [ToStore::ReadKey(_), ToStore::ApplyLocalWrite(_)]
+            [ToStore::ReadKey(_), ToStore::ApplyLocalWrites(_)]
         ));
     });
 }
@@ -322,11 +325,13 @@ fn a_write_reserves_its_room_until_the_store_has_applied_it() {
         };
         node.send(usage(1, 0)).await;
         let _first = node.submit(put(), &[]).await;
-        let reserved = only(take!(node.store, ToStore::ApplyLocalWrite)).reserved_bytes;
+        let reserved = only(take!(node.store, ToStore::ApplyLocalWrites))
+            .commit
+            .reserved_bytes();
         assert_eq!(node.refused(put(), &[]).await, ClientRefusal::Overloaded);
         node.send(usage(0, reserved)).await;
         let response = node.submit(put(), &[]).await;
-        let check = only(take!(node.store, ToStore::CheckWrite));
+        let check = only(take!(node.store, ToStore::CheckWrites));
         node.send(approved(check)).await;
         assert_eq!(refusal(response.await.unwrap()), ClientRefusal::StoreFull);
         node.send(usage(1, 0)).await;
@@ -342,7 +347,7 @@ fn a_node_without_memory_refuses_only_values() {
             .await;
         assert_eq!(node.refused(put(), &[]).await, ClientRefusal::StoreFull);
         let _delete = node.submit(delete(), &[]).await;
-        assert!(matches!(node.store.borrow()[..], [ToStore::CheckWrite(_)]));
+        assert!(matches!(node.store.borrow()[..], [ToStore::CheckWrites(_)]));
         node.send(MemoryMeasured(MemoryUse::under(100).at(50)))
             .await;
         node.put(&[]).await;
@@ -362,8 +367,8 @@ fn a_query_and_a_del_of_the_redis_port_go_straight_to_the_store() {
 
         let mut write = ClientWrite::delete(key);
         write.options.force = true;
-        let _outcome = node.submit(Operation::Write(write), &[]).await;
-        let applied = only(take!(node.store, ToStore::ApplyLocalWrite));
-        assert_eq!(applied.write.version.content, Content::Tombstone);
+        let _outcome = node.submit(Operation::from(write), &[]).await;
+        let applied = only(node.committed());
+        assert_eq!(applied.version.content, Content::Tombstone);
     });
 }

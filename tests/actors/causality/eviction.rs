@@ -9,7 +9,7 @@ use causet::messages::causality::{EvictKeys, StoreUsageChanged};
 use causet::messages::lifecycle::MemoryMeasured;
 
 use super::fixtures::only;
-use super::harness::{Harness, Setup, ToBroadcaster, ToStore};
+use super::harness::{Harness, Setup, ToStore};
 use crate::builders::{key, value};
 use crate::support::in_virtual_time;
 
@@ -32,9 +32,9 @@ fn an_eviction_is_a_replicated_write_without_dependencies() {
                 Content::Expired(write.id().timestamp)
             );
         }
-        let pushes = take!(node.broadcaster, ToBroadcaster::PushWrite);
-        assert!(pushes[1..].iter().map(|it| &it.pushed.write).eq(&writes));
-        assert_eq!(pushes[1].pushed.previous_timestamp, earlier.id().timestamp);
+        let pushes = node.pushed();
+        assert!(pushes[1..].iter().map(|it| &it.write).eq(&writes));
+        assert_eq!(pushes[1].previous_timestamp, earlier.id().timestamp);
         assert_eq!(node.metrics.evictions.get(), 2);
     });
 }
@@ -59,7 +59,7 @@ fn an_evictable_key_is_refused_while_other_keys_have_room() {
             released_bytes: 0,
         };
         node.send(StoreUsageChanged { room, entries: 0 }).await;
-        let put = Operation::Write(ClientWrite::put(key("cache/1"), value()));
+        let put = Operation::from(ClientWrite::put(key("cache/1"), value()));
         assert_eq!(node.refused(put, &[]).await, ClientRefusal::StoreFull);
         node.put(&[]).await;
     });
@@ -83,7 +83,7 @@ fn a_lack_of_memory_passes_while_a_cache_can_give_way() {
                 released_bytes: 0,
             };
             node.send(StoreUsageChanged { room, entries: 0 }).await;
-            let put = Operation::Write(ClientWrite::put(key("login"), value()));
+            let put = Operation::from(ClientWrite::put(key("login"), value()));
             assert_eq!(node.refused(put, &[]).await, refusal);
         }
     });

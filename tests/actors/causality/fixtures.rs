@@ -14,7 +14,7 @@ use causet::core::sharding::map::ShardMap;
 use causet::core::store::{KeyOrder, ListQuery, Selection, WritePlan};
 use causet::core::wire::forward::PartQuery;
 use causet::core::write::{Content, Dependencies, Value, Version, Write};
-use causet::messages::store::{CheckWrite, WriteChecked};
+use causet::messages::store::{ApplyLocalWrites, CheckWrites, WritesChecked};
 
 /// The wall time at which every test starts. It falls on a whole minute. Digests skip values that
 /// expire soon, and their cutoff moves once a minute; it must not move during a test.
@@ -121,11 +121,11 @@ pub(super) fn get() -> Operation {
 }
 
 pub(super) fn put() -> Operation {
-    Operation::Write(ClientWrite::put(key("k"), value()))
+    Operation::from(ClientWrite::put(key("k"), value()))
 }
 
 pub(super) fn delete() -> Operation {
-    Operation::Write(ClientWrite::delete(key("k")))
+    Operation::from(ClientWrite::delete(key("k")))
 }
 
 pub(super) fn list(shard_range: ShardRange) -> Operation {
@@ -168,8 +168,13 @@ pub(super) fn only<T: std::fmt::Debug>(mut items: Vec<T>) -> T {
     items.remove(0)
 }
 
-/// Returns the answer of a store that finds the condition of a write true.
-pub(super) fn approved(CheckWrite(check): CheckWrite) -> WriteChecked {
-    let verdict = Ok(WritePlan::default());
-    WriteChecked { check, verdict }
+/// Returns the answer of a store that finds the conditions of all checked writes true.
+pub(super) fn approved(CheckWrites(check): CheckWrites) -> WritesChecked {
+    let verdicts = vec![Ok(WritePlan::default()); check.keys.len()];
+    WritesChecked { check, verdicts }
+}
+
+pub(super) fn writes_of(message: &ApplyLocalWrites) -> Vec<Write> {
+    let writes = message.commit.writes.iter();
+    writes.map(|it| it.pushed.write.clone()).collect()
 }

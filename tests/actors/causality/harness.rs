@@ -28,18 +28,18 @@ use causet::core::wire::forward::Wait;
 use causet::core::wire::{
     self, Heartbeat, ProgressReport, PushResponse, ServingStatus, WriteBatch,
 };
-use causet::core::write::Write;
+use causet::core::write::{PushedWrite, Write};
 use causet::messages::causality::{
     ClientReply, ClientRequest, DeliverBatch, DismissLosses, GroupChanged, PeerReported,
     PersistTick, ReadStatus,
 };
 use causet::messages::lifecycle::DiskStateChanged;
 use causet::messages::mailbox::Mail;
-use causet::messages::peers::{ExpeditePushes, FetchRepair, PushSpan, PushWrite, SendHeartbeat};
+use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrites, SendHeartbeat};
 use causet::messages::shared_value::SharedValue;
 use causet::messages::store::{
-    AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
-    CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
+    AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrites, ApplyPage, ApplyWrites,
+    CheckWrites, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
     ReadPart, ReadSnapshot, ReadSummary, RecordSpans, ReleaseSlots, RestoreDropped, StageCells,
 };
 use causet::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
@@ -47,13 +47,15 @@ use causet::metrics::Metrics;
 use causet::time::{Uptime, WallClock};
 use tokio::sync::oneshot;
 
-use super::fixtures::{START_MS, clock, cluster, ids, member, metadata, only, put, refusal};
+use super::fixtures::{
+    START_MS, clock, cluster, ids, member, metadata, only, put, refusal, writes_of,
+};
 use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_of_messages};
 
 sum_of_messages! {
     /// The messages to `Store`.
     ToStore: ReadFragment, StageCells, DismissLosses, RestoreDropped,
-    ApplyEvictions, ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrite, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed, RecordSpans
+    ApplyEvictions, ApplyLocalWrites, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrites, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed, RecordSpans
 }
 
 sum_of_messages! {
@@ -64,7 +66,7 @@ sum_of_messages! {
 
 sum_of_messages! {
     /// The messages to `Broadcaster`.
-    ToBroadcaster: PushWrite, PushSpan, ExpeditePushes, SendHeartbeat, FetchRepair, DiskStateChanged
+    ToBroadcaster: PushWrites, ExpeditePushes, SendHeartbeat, FetchRepair, DiskStateChanged
 }
 
 sum_of_messages! {
@@ -163,13 +165,13 @@ impl Setup {
         let (persist_tick, persist_ticks) = probe();
         let (group_changed, group_news) = probe();
         let edges = CausalityEdges {
-            apply_local_write: store_mailbox.edge(),
+            apply_local_writes: store_mailbox.edge(),
             apply_evictions: store_mailbox.edge(),
             apply_writes: store_mailbox.edge(),
             acknowledge_push: store_mailbox.edge(),
             apply_page: store_mailbox.edge(),
             read_key: store_mailbox.edge(),
-            check_write: store_mailbox.edge(),
+            check_writes: store_mailbox.edge(),
             read_part: store_mailbox.edge(),
             open_feed: store_mailbox.edge(),
             advance_feeds: periodic_mailbox.edge(),
@@ -185,8 +187,7 @@ impl Setup {
             collect_garbage: periodic_mailbox.edge(),
             compute_digest: periodic_mailbox.edge(),
             persist_tick,
-            push_write: broadcaster_mailbox.edge(),
-            push_span: broadcaster_mailbox.edge(),
+            push_writes: broadcaster_mailbox.edge(),
             record_spans: store_mailbox.edge(),
             group_changed,
             expedite_pushes: broadcaster_mailbox.edge(),
@@ -345,7 +346,20 @@ impl Harness {
     /// `Store`.
     pub(super) async fn put(&self, deps: &[WriteId]) -> Write {
         let _response = self.submit(put(), deps).await;
-        only(take!(self.store, ToStore::ApplyLocalWrite)).write
+        only(self.committed())
+    }
+
+    /// Takes the clients' writes that the actor has sent to `Store`.
+    pub(super) fn committed(&self) -> Vec<Write> {
+        let messages = take!(self.store, ToStore::ApplyLocalWrites);
+        messages.iter().flat_map(writes_of).collect()
+    }
+
+    /// Takes the writes that the actor has sent to `Broadcaster`.
+    pub(super) fn pushed(&self) -> Vec<PushedWrite> {
+        let messages = take!(self.broadcaster, ToBroadcaster::PushWrites);
+        let writes = messages.iter().flat_map(|it| it.writes.iter());
+        writes.map(|it| it.pushed.clone()).collect()
     }
 
     /// Delivers a batch of writes from one writer. `after` is the timestamp of that writer's last
@@ -376,7 +390,7 @@ impl Harness {
         let record = self.store.borrow();
         let applied = record.iter().flat_map(|message| match message {
             ToStore::ApplyWrites(apply) => ids(&apply.writes),
-            ToStore::ApplyLocalWrite(apply) => vec![apply.write.id()],
+            ToStore::ApplyLocalWrites(apply) => ids(&writes_of(apply)),
             _ => Vec::new(),
         });
         applied.collect()

@@ -91,7 +91,7 @@ fn a_new_member_is_announced_at_once_and_receives_later_writes() {
         assert!(only(node.heartbeats()).cluster.is_member(member(4)));
         assert_eq!(node.metrics.members_up.get(), 4);
         node.put(&[]).await;
-        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrite));
+        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrites));
         assert!(push.recipients.contains(&address(4)));
     });
 }
@@ -164,7 +164,7 @@ fn a_drain_refuses_parked_and_later_requests_and_tells_the_peers() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let checked = node.submit(delete(), &[]).await;
-        let check = only(take!(node.store, ToStore::CheckWrite));
+        let check = only(take!(node.store, ToStore::CheckWrites));
         let mut parked = node.request(get(), metadata(&[id(2, 1)]), Some(10_000));
         node.actor.ask(|reply| Drain { reply }).await;
         let parked = answered(&mut parked).expect("it is answered before the drain");

@@ -10,7 +10,7 @@ use causet::core::write::Content;
 use causet::core::write::patch::{Patch, PatchError};
 use causet::core::write::plan::{PatchPlan, RunningTotal};
 use causet::messages::causality::StoreLimitCrossed;
-use causet::messages::store::{CheckWrite, WriteChecked};
+use causet::messages::store::{CheckWrites, WritesChecked};
 
 use super::eviction::evict;
 use super::fixtures::{approved, id, key, only, write};
@@ -22,21 +22,21 @@ fn patch(patch: Patch) -> ClientWrite {
 }
 
 fn increment() -> Operation {
-    Operation::Write(patch(Patch::Increment {
+    Operation::from(patch(Patch::Increment {
         amount: 1,
         id: None,
     }))
 }
 
 impl Harness {
-    fn checks(&self) -> Vec<CheckWrite> {
-        take!(self.store, ToStore::CheckWrite)
+    pub(super) fn checks(&self) -> Vec<CheckWrites> {
+        take!(self.store, ToStore::CheckWrites)
     }
 
     /// Approves the one check that `Store` has got, and returns the number of resulting writes.
     async fn approve(&self) -> usize {
         self.send(approved(only(self.checks()))).await;
-        take!(self.store, ToStore::ApplyLocalWrite).len()
+        self.committed().len()
     }
 
     /// Approves the one check with a total of `amount`, and returns the totals that are written.
@@ -47,7 +47,7 @@ impl Harness {
             counter: amount,
             valid: Timestamp::ZERO..Timestamp::MAX,
         });
-        let CheckWrite(check) = only(self.checks());
+        let CheckWrites(check) = only(self.checks());
         let verdict = Ok(WritePlan {
             fits_in_place: true,
             patch: PatchPlan {
@@ -56,9 +56,13 @@ impl Harness {
             },
             ..WritePlan::default()
         });
-        self.send(WriteChecked { check, verdict }).await;
-        let written = take!(self.store, ToStore::ApplyLocalWrite);
-        let changes = (written.iter()).map(|it| it.write.version.content.cell_changes().unwrap());
+        self.send(WritesChecked {
+            check,
+            verdicts: vec![verdict],
+        })
+        .await;
+        let written = self.committed();
+        let changes = (written.iter()).map(|it| it.version.content.cell_changes().unwrap());
         changes.map(|it| it[0].cell().unwrap().amount()).collect()
     }
 }
@@ -113,12 +117,12 @@ fn a_patch_that_the_plan_does_not_serve_gets_its_own_check() {
             let node = Harness::serving().await;
             let _first = node.submit(increment(), &[]).await;
             let _second = node.submit(increment(), &[]).await;
-            let response = node.submit(Operation::Write(third), &[]).await;
+            let response = node.submit(Operation::from(third), &[]).await;
             let _kept = (!is_abandoned).then_some(response);
             let _fourth = node.submit(increment(), &[]).await;
             assert_eq!(node.approve_total(0).await, [1]);
             assert_eq!(node.approve_total(1).await, [2]);
-            assert_eq!(only(node.checks()).0.followers, 1);
+            assert_eq!(only(node.checks()).0.keys[0].followers, 1);
         }
     });
 }
@@ -135,8 +139,12 @@ fn a_rejected_or_abandoned_patch_passes_its_turn_on() {
             outcome: wrong_type,
             state: None,
         });
-        let CheckWrite(check) = only(node.checks());
-        node.send(WriteChecked { check, verdict }).await;
+        let CheckWrites(check) = only(node.checks());
+        node.send(WritesChecked {
+            check,
+            verdicts: vec![verdict],
+        })
+        .await;
         let outcome = rejected.await.unwrap().outcome;
         assert!(matches!(outcome, ClientOutcome::Key(it, None) if it == wrong_type));
         assert_eq!([node.approve().await, node.approve().await], [0, 1]);
@@ -181,7 +189,7 @@ fn a_peers_patch_repeats_only_the_check_of_a_conditional_patch() {
                 if_unchanged,
                 ..self::patch(patch)
             };
-            let _response = node.submit(Operation::Write(request), &[]).await;
+            let _response = node.submit(Operation::from(request), &[]).await;
             let _acknowledgement = node.push(pushed).await;
             assert_eq!(node.approve().await, writes);
         }
@@ -202,7 +210,7 @@ fn a_full_disk_takes_only_patches_that_remove() {
             ClientRefusal::StoreFull
         );
         let removal = patch(Patch::Members(vec![("a".into(), false)]));
-        let _response = node.submit(Operation::Write(removal), &[]).await;
+        let _response = node.submit(Operation::from(removal), &[]).await;
         assert_eq!(node.approve().await, 1);
     });
 }

@@ -1,11 +1,12 @@
 //! Shards and resharding (protocol §9 and §10). Node 1 is one of four nodes.
 
-use causet::core::gate::{ClientOutcome, Operation};
+use causet::core::gate::{AppliedRun, Operation};
 use causet::core::id::writer::{ShardRange, WriteId, Writer};
 use causet::core::id::{Key, ShardId};
 use causet::core::request::{ClientRefusal, ClientWrite};
 use causet::core::sharding::map::{MapId, MapOrigin, ShardMap};
 use causet::core::sharding::slots::SlotSet;
+use causet::core::store::Store;
 use causet::core::wire::{RepairQuery, ServingStatus};
 use causet::messages::causality::ClusterCondition;
 
@@ -16,7 +17,6 @@ use super::fixtures::{
 use super::harness::{Harness, Periodic, Setup, ToBroadcaster, ToStore, ToView};
 use super::waiting::await_condition;
 use crate::support::{answered, in_virtual_time};
-use causet::core::request::KeyOutcome;
 
 const PEERS: [u8; 3] = [2, 3, 4];
 
@@ -43,7 +43,7 @@ fn get_in(shard: u32) -> Operation {
 }
 
 fn put_in(shard: u32) -> Operation {
-    Operation::Write(ClientWrite::put(key_in(shard), value()))
+    Operation::from(ClientWrite::put(key_in(shard), value()))
 }
 
 async fn serving_with_shards(shards: usize) -> Harness {
@@ -82,13 +82,15 @@ fn a_write_is_pushed_only_to_the_owners_of_its_shard() {
     in_virtual_time(async {
         let node = serving_with_shards(2).await;
         let response = node.submit(put_in(0), &[]).await;
-        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrite));
+        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrites));
         assert_eq!(*push.recipients, [address(3)].into());
-        assert_eq!(push.pushed.write.id().writer.range, range(0));
+        assert_eq!(push.writes[0].pushed.write.id().writer.range, range(0));
 
-        let local = only(take!(node.store, ToStore::ApplyLocalWrite));
-        let outcome = ClientOutcome::Key(KeyOutcome::Created, Some(local.write.version));
-        local.reply.send(outcome);
+        let local = only(take!(node.store, ToStore::ApplyLocalWrites));
+        let AppliedRun::Finished(reply, outcome) = local.commit.apply(&mut Store::default()) else {
+            panic!("the run has one write");
+        };
+        reply.send(outcome);
         assert_eq!(response.await.unwrap().shard, Some(ShardId(0)));
     });
 }
@@ -116,7 +118,7 @@ fn a_dependency_in_another_shard_is_kept_but_not_waited_for() {
             },
         };
         let _response = node.submit(put_in(0), &[foreign]).await;
-        let write = only(take!(node.store, ToStore::ApplyLocalWrite)).write;
+        let write = only(node.committed());
         assert_eq!(write.version.deps.clock.get(&foreign.writer), at(1));
     });
 }
@@ -183,9 +185,9 @@ fn a_new_active_map_refuses_parked_requests_as_moved_and_updates_the_gauges() {
 fn a_confirmed_delete_is_refused_if_its_key_has_moved_during_the_check() {
     in_virtual_time(async {
         let mut node = serving_with_shards(1).await;
-        let delete = Operation::Write(ClientWrite::delete(key_in(1)));
+        let delete = Operation::from(ClientWrite::delete(key_in(1)));
         let response = node.submit(delete, &[]).await;
-        let check = only(take!(node.store, ToStore::CheckWrite));
+        let check = only(take!(node.store, ToStore::CheckWrites));
         split(&mut node).await;
         node.send(approved(check)).await;
         assert_eq!(refusal(response.await.unwrap()), ClientRefusal::Moved);

@@ -54,7 +54,7 @@ fn every_kind_of_request_waits_for_a_write_on_its_way() {
 
         node.push(write(id(2, 1), &[])).await;
         assert_eq!(take!(node.store, ToStore::ReadKey).len(), 1);
-        assert_eq!(take!(node.store, ToStore::ApplyLocalWrite).len(), 1);
+        assert_eq!(take!(node.store, ToStore::ApplyLocalWrites).len(), 1);
         assert_eq!(take!(node.store, ToStore::ReadPart).len(), 1);
         assert!(answered(&mut invalid).is_some());
     });

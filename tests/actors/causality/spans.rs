@@ -92,9 +92,9 @@ fn nothing_leaves_or_enters_until_the_last_group_of_a_span_has_ended() {
         assert!(node.store.borrow().is_empty() && node.broadcaster.borrow().is_empty());
 
         node.close(second).await;
-        let span = only(take!(node.broadcaster, ToBroadcaster::PushSpan));
+        let span = only(take!(node.broadcaster, ToBroadcaster::PushWrites));
         let marks: Vec<_> = span
-            .0
+            .writes
             .iter()
             .map(|it| (it.pushed.write.id(), it.pushed.is_continued))
             .collect();
@@ -175,7 +175,7 @@ fn a_span_ends_after_its_time_in_which_a_pause_does_not_count() {
         pass(SPAN_MAX_US / 1_000 - 100).await;
         assert!(!has_ended(&endless));
         pass(100).await;
-        only(take!(node.broadcaster, ToBroadcaster::PushWrite));
+        only(take!(node.broadcaster, ToBroadcaster::PushWrites));
         let next = node.open().await;
         node.close(endless).await;
         assert!(!has_ended(&next));
@@ -311,7 +311,7 @@ fn a_write_of_a_span_after_a_pause_has_the_time_of_its_opening() {
         tokio::time::advance(Duration::from_secs(3)).await;
         let _write = node.request(put(), in_group(&group, metadata(&[])), Some(1));
         pass(1).await;
-        let late = only(take!(node.store, ToStore::ApplyLocalWrite)).write;
+        let late = only(node.committed());
         assert_eq!(late.id().timestamp.ms(), opened_ms + LONG_MS);
         node.close(group).await;
         assert!(node.put(&[]).await.id().timestamp.ms() > opened_ms + 3_000);

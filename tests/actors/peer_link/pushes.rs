@@ -7,11 +7,13 @@ use causet::core::wire::detached::{DetachedWrite, SharedCompression};
 use causet::core::wire::link::{Acknowledgement, Frame, PUSH_MAX_BYTES};
 use causet::core::wire::{ArrivingWrites, PushRefusal, PushResponse, WriteBatch, WriteRequest};
 use causet::core::write::{Content, Value, Write};
-use causet::messages::peers::{ExpeditePushes, PushSpan, ReadLargeWrite, ShareReads};
+use causet::messages::peers::{ExpeditePushes, ReadLargeWrite, ShareReads};
 use causet::transport::Call;
 
 use super::{Fixture, PEER};
-use crate::builders::{address, at, batch_from, identity, push_write, times_of, write_by, writer};
+use crate::builders::{
+    address, at, batch_from, identity, outgoing, push_all, push_write, times_of, write_by, writer,
+};
 use crate::support::{in_virtual_time, pass};
 
 impl Fixture {
@@ -195,9 +197,9 @@ fn a_large_write_is_announced_and_can_be_read_until_it_is_acknowledged() {
     in_virtual_time(async {
         let mut link = Fixture::steady().await;
         let write = large_write(1, 1);
-        let mut push = push_write(1, &[2]);
+        let mut push = outgoing(1);
         push.pushed.write = write.clone();
-        link.actor.tell(push);
+        link.actor.tell(push_all([push], &[2]));
         pass(1).await;
         let frames = link.remote().take_frames();
         assert!(matches!(frames[..], [Frame::LargeWrite(it)] if it.first == write.id()));
@@ -272,7 +274,7 @@ async fn frames_for(zone: Option<&str>) -> Vec<Frame> {
     })))
     .await;
     link.remote().take_frames();
-    let mut push = push_write(1, &[2]);
+    let mut push = outgoing(1);
     push.pushed.write = write_by(
         1,
         "k",
@@ -280,6 +282,7 @@ async fn frames_for(zone: Option<&str>) -> Vec<Frame> {
         Content::Value(Value::new(&"1".repeat(9_000)).unwrap()),
     );
     push.compression = SharedCompression::for_write(&push.pushed.write);
+    let push = push_all([push], &[2]);
     link.actor.tell(ShareReads {
         hashes: [7].into(),
         recipients: push.recipients.clone(),
@@ -323,11 +326,11 @@ fn the_peers_reads_reach_the_store_unless_they_are_too_many() {
 fn a_span_is_queued_whole_even_beyond_the_limit_on_writes() {
     in_virtual_time(async {
         let mut link = Fixture::steady().await;
-        let mut span: Vec<_> = (1..=500).map(|ms| push_write(ms, &[2])).collect();
+        let mut span: Vec<_> = (1..=500).map(outgoing).collect();
         for push in &mut span[..499] {
             push.pushed.is_continued = true;
         }
-        link.actor.tell(PushSpan(span.into()));
+        link.actor.tell(push_all(span, &[2]));
         pass(1).await;
         assert_eq!(link.take_pushes().concat().len(), 500);
     });

@@ -63,7 +63,8 @@ fn a_removal_becomes_nothing_or_a_patch_or_the_end_of_the_version() {
                 .begin_check(ClientWrite::edit(key("k"), edit), 2)
                 .await
                 .0
-                .verdict
+                .verdicts
+                .remove(0)
         };
         assert_eq!(
             check(["7", "8"]).await.unwrap_err().outcome,

@@ -6,10 +6,10 @@ use causet::core::write::element::ElementKind;
 use causet::core::write::patch::{Patch, PatchError};
 use causet::core::write::plan::PatchPlan;
 use causet::core::write::{Content, Value};
-use causet::messages::store::{ApplyLocalWrite, ReadContributors, WriteChecked};
+use causet::messages::store::{ReadContributors, WritesChecked};
 use tokio::sync::oneshot;
 
-use super::{Fixture, Outcome};
+use super::{Fixture, Outcome, local_write};
 use crate::builders::{at, delete, key, member, put, write_by};
 use crate::support::in_virtual_time;
 
@@ -19,7 +19,7 @@ const INCREMENT: Patch = Patch::Increment {
 };
 
 /// A checked patch, and the channel on which its client waits.
-type CheckedPatch = (WriteChecked, oneshot::Receiver<ClientResponse>);
+type CheckedPatch = (WritesChecked, oneshot::Receiver<ClientResponse>);
 
 impl Fixture {
     async fn begin_patch(&self, patch: Patch, if_unchanged: Option<u64>) -> CheckedPatch {
@@ -33,7 +33,7 @@ impl Fixture {
     /// Returns the outcome if the key does not take the patch. It must come with the key's state.
     async fn check_patch(&self, patch: Patch, if_unchanged: Option<u64>) -> Option<KeyOutcome> {
         let (checked, _) = self.begin_patch(patch, if_unchanged).await;
-        let result = checked.verdict.err()?;
+        let result = checked.verdicts[0].clone().err()?;
         assert!(result.state.is_some());
         Some(result.outcome)
     }
@@ -45,16 +45,11 @@ impl Fixture {
     }
 
     async fn finish_increment(&self, checked: CheckedPatch, ms: u64) -> (String, bool) {
-        let (WriteChecked { check, verdict }, response) = checked;
-        let plan = verdict.unwrap();
+        let (WritesChecked { check, verdicts }, response) = checked;
+        let plan = verdicts[0].as_ref().unwrap();
         let changes = plan.patch.changes(Some(&INCREMENT), put("k", ms).id());
-        self.actor.tell(ApplyLocalWrite {
-            reserved_bytes: 0,
-            write: write_by(1, "k", ms, Content::Patch(changes)),
-            outcome: plan.outcome,
-            reply: check.pending.reply,
-            continues_span: false,
-        });
+        let write = write_by(1, "k", ms, Content::Patch(changes));
+        (self.actor).tell(local_write(write, plan.outcome, 0, check.run.reply));
         match response.await.unwrap().outcome {
             ClientOutcome::Key(KeyOutcome::Patched { is_created }, Some(state)) => (
                 state.content.value().map_or("", Value::json).to_owned(),

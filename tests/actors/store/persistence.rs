@@ -18,13 +18,13 @@ use causet::core::wire::{PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
 use causet::messages::causality::{ClientReply, DismissLosses};
 use causet::messages::store::{
-    AcknowledgePush, ApplyLocalWrite, ApplyPage, CollectGarbage, Persist, RestoreDropped,
+    AcknowledgePush, ApplyPage, CollectGarbage, Persist, RestoreDropped,
 };
 use futures::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
 use super::Outcome::{Created, Found};
-use super::{Fixture, Outcome, Setup, collect_upto};
+use super::{Fixture, Outcome, Setup, collect_upto, local_write};
 use crate::builders::{at, generation, member, put, report, times_of};
 use crate::support::{answered, in_virtual_time, pass};
 
@@ -155,12 +155,9 @@ fn a_write_of_a_run_is_answered_at_once_and_signals_when_it_is_persisted() {
     in_virtual_time(async {
         let (store, disk) = store_with_disk();
         let (signal, mut persisted) = oneshot::channel();
-        let response = store.actor.ask(|sender| ApplyLocalWrite {
-            reserved_bytes: 0,
-            write: put("k", 1),
-            outcome: None,
-            reply: ClientReply::before_persisting(sender, signal),
-            continues_span: false,
+        let response = store.actor.ask(|sender| {
+            let reply = ClientReply::before_persisting(sender, signal);
+            local_write(put("k", 1), None, 0, reply)
         });
         assert_eq!(Outcome::of(&response.await), Created(1));
         store.persist(1, true).await;

@@ -22,8 +22,8 @@ impl Fixture {
     /// `None` if the write may be made.
     async fn check(&self, write: ClientWrite) -> Option<Outcome> {
         let (checked, response) = self.begin_check(write, NOW_MS).await;
-        let result = checked.verdict.err()?;
-        checked.check.pending.reply.send(result.into());
+        let result = checked.verdicts[0].clone().err()?;
+        checked.check.run.reply.send(result.into());
         Some(Outcome::of(&response.await.unwrap()))
     }
 }
@@ -90,13 +90,13 @@ fn a_delete_of_an_existing_key_is_returned_to_causality_unchanged() {
         let (checked, mut response) = store.begin_check(delete.clone(), NOW_MS).await;
         assert_eq!(store.read("k").await, Found(1), "the check writes nothing");
         assert!(answered(&mut response).is_none());
-        assert!(checked.verdict.is_ok());
+        assert!(checked.verdicts[0].is_ok());
         let check = checked.check;
-        assert_eq!(check.pending.write, delete);
-        assert_eq!(check.pending.metadata.timestamp, at(42));
-        assert_eq!(check.followers, 3);
+        assert_eq!(check.run.writes, [delete]);
+        assert_eq!(check.run.metadata.timestamp, at(42));
+        assert_eq!(check.keys[0].followers, 3);
         check
-            .pending
+            .run
             .reply
             .send(ClientOutcome::Key(KeyOutcome::Absent, None));
         assert!(answered(&mut response).is_some(), "it carries the reply");

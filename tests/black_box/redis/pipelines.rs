@@ -1,5 +1,7 @@
 //! The commands of a pipeline travel together, and each still gets its own reply.
 
+use std::thread;
+
 use super::name_in;
 use super::sites::clients;
 use crate::support::redis::{self, Client, incompressible};
@@ -32,6 +34,73 @@ fn an_error_within_a_run_affects_no_other_command() {
             (format!("HGETALL {b}"), "[f 1 g 3 h 4]"),
         ]);
     }
+}
+
+#[test]
+fn increments_in_a_run_get_the_replies_that_they_get_alone() {
+    let cluster = redis::sharded(&[]);
+    let mut client = Client::of(&cluster[0]);
+    for shard in ["s0", "s1"] {
+        let [n, x, h, z] = ["n", "x", "h", "z"].map(|stem| name_in(&cluster[0], shard, stem));
+        client.expect(&format!("INCRBYFLOAT {x} 0.5"), "0.5");
+        client.expect(&format!("INCRBYFLOAT {x} 0.5"), "1");
+        let commands = [
+            (format!("INCR {n}"), "1"),
+            (format!("HINCRBY {h} f 5"), "5"),
+            (format!("DECRBY {n} 3"), "-2"),
+            (format!("ZINCRBY {z} 1.5 m"), "1.5"),
+            (format!("INCRBY {n} one"), "-ERR"),
+            (format!("DECR {n}"), "-3"),
+            (format!("INCR {x}"), "2"),
+            (format!("INCR {h}"), "-WRONGTYPE"),
+            (format!("HSET {h} text a"), "1"),
+            (format!("HINCRBY {h} text 1"), "-ERR"),
+            (format!("HINCRBY {h} f -7"), "-2"),
+            (format!("ZINCRBY {z} inf m"), "inf"),
+            (format!("SET {n} {}", i64::MAX), "OK"),
+            (format!("INCR {n}"), "-ERR"),
+            (format!("DEL {n}"), "1"),
+            (format!("INCRBY {n} 7"), "7"),
+        ];
+        // Each command in turn is the last one of a run that could be made whole.
+        for split in 0..commands.len() {
+            client.expect_all(&commands[..split]);
+            client.expect_all(&commands[split..]);
+            client.expect(&format!("DEL {n} {h} {z}"), "3");
+            client.expect(&format!("INCRBYFLOAT {x} -1"), "1");
+        }
+    }
+}
+
+#[test]
+fn concurrent_pipelines_on_the_same_keys_lose_and_repeat_nothing() {
+    const ROUNDS: i64 = 300;
+    let cluster = redis::site(2, &[]);
+    let work = |mut client: Client, name: &str| -> [Vec<i64>; 3] {
+        let round = |it| {
+            [
+                "INCR n".to_owned(),
+                format!("SADD s {it}"),
+                format!("RPUSH l {name}{it}"),
+            ]
+        };
+        let replies = client.pipeline((0..ROUNDS).flat_map(round));
+        let numbers: Vec<_> = replies.iter().map(|it| it.number().unwrap()).collect();
+        let column = |first| numbers.iter().skip(first).step_by(3).copied().collect();
+        [0, 1, 2].map(column)
+    };
+    let [at_home, relaying] = clients(&cluster);
+    let [ours, theirs] = thread::scope(|scope| {
+        let other = scope.spawn(|| work(relaying, "b"));
+        [work(at_home, "a"), other.join().unwrap()]
+    });
+    for column in [0, 2] {
+        assert!(ours[column].is_sorted() && theirs[column].is_sorted());
+        let mut all = [&ours[column][..], &theirs[column]].concat();
+        all.sort_unstable();
+        assert!(all.into_iter().eq(1..=2 * ROUNDS));
+    }
+    assert_eq!(ours[1].iter().chain(&theirs[1]).sum::<i64>(), ROUNDS);
 }
 
 #[test]
@@ -107,6 +176,7 @@ fn a_write_carries_the_expire_behind_it_and_both_get_their_replies() {
         assert_eq!(Some(writes_accepted() - before), Some(1.0), "{command}");
         at_home.expect_ttl(&key, 500);
         let replies = at_home.pipeline([command, format!("PEXPIRE {key} 900000")]);
+        assert_eq!(Some(writes_accepted() - before), Some(2.0), "{key}");
         assert_eq!(replies[0].to_string(), second);
         assert_eq!(replies[1].number(), Some(1));
         relaying.expect_ttl(&key, 900);

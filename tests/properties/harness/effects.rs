@@ -14,7 +14,7 @@ use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{DeleteRetention, GarbageBounds, StoreLimits};
 use causet::core::wire::{DigestScope, RepairPage, RepairResponse, ServingStatus, WriteBatch};
 
-use crate::harness::{Channel, Node};
+use crate::harness::{Channel, Node, reply_of};
 use crate::testing::{Format, NoReplies};
 
 /// The budget of tombstones is small, so that a few deletes exhaust it while a member is away.
@@ -138,14 +138,16 @@ impl Node {
         };
         self.gate.handle(event, &mut node);
         while let Some(effect) = self.gate.next_effect() {
-            if let GateEffect::Commit(commit) = &effect {
+            if let GateEffect::Commit(commit) = &effect
+                && !commit.writes.is_empty()
+            {
                 assert_eq!(
                     self.replica.status(),
                     ServingStatus::Serving,
                     "a write after the stop"
                 );
                 assert!(
-                    !commit.reply.channel.is_closed(),
+                    !reply_of(commit).channel.is_closed(),
                     "a write for a client that has gone"
                 );
             }
@@ -163,24 +165,25 @@ impl Node {
         let store = &mut self.store;
         match effect {
             GateEffect::Check(check) => {
-                let pending = &check.pending;
-                let verdict = store.check_write(&pending.write, check.context, pending.reply.now());
-                self.run_gate(GateEvent::Checked(check, verdict), outcome);
+                let verdicts = check.verdicts(store);
+                self.run_gate(GateEvent::Checked(check, verdicts), outcome);
             }
             GateEffect::Commit(commit) => {
-                let mut write = commit.pushed.write;
+                let [committed] = &commit.writes[..] else {
+                    panic!("these clients send one write at a time");
+                };
+                let mut write = committed.pushed.write.clone();
                 if self.format != Format::Current {
-                    let request = &commit.reply.channel.0.write;
-                    let old =
-                        (self.format).write_for(store, request, write.id(), commit.reply.now());
+                    let request = &reply_of(&commit).channel.0.writes[0];
+                    let old = (self.format).write_for(store, request, write.id(), commit.now);
                     let old = old.expect("the format has a write for the request");
                     Arc::make_mut(&mut write.version).content = old.version.content.clone();
                 }
-                let result = store.apply_local(write.clone(), commit.outcome, commit.reply.now());
+                let result = store.apply_local(write.clone(), committed.outcome, commit.now);
                 outcome.answer = Some(result.outcome);
                 outcome.push = Some(WriteBatch {
                     writer: write.id().writer,
-                    previous_timestamp: commit.pushed.previous_timestamp,
+                    previous_timestamp: committed.pushed.previous_timestamp,
                     writes: vec![write],
                     continued: Vec::new(),
                 });

@@ -60,7 +60,7 @@ impl Story {
     pub(super) fn write(&mut self, at: usize, write: ClientWrite) -> KeyOutcome {
         self.now += 1;
         let node = self.nodes[at].at(self.now);
-        let outcome = node.request(Client::new(write), &Metadata::default());
+        let outcome = node.request(Client::new(vec![write]), &Metadata::default());
         if let Some(push) = &outcome.push {
             self.ideal.apply_all(push.writes.clone());
         }

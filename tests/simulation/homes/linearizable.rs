@@ -37,6 +37,7 @@ fn assert_survives_for(lasts_ms: u64, layout: &Layout, kinds: &[EventKind]) {
         },
         has_long_spans: false,
         shares_keys: false,
+        has_pipelines: false,
         events: vec![Event {
             kind: *kind,
             region: 0,
@@ -96,6 +97,16 @@ fn drawn_regions_are_linearizable() {
 }
 
 #[test]
+fn the_commands_of_pipelines_are_linearizable() {
+    let plan = |seed| LinearizablePlan {
+        has_pipelines: true,
+        ..LinearizablePlan::from_seed(seed)
+    };
+    let batch = run_all((5..=6).map(plan));
+    assert_occur(&batch, &["replies judged"]);
+}
+
+#[test]
 fn two_regions_share_each_global_key_and_queue_as_one_object() {
     use EventKind::{Crash, Cut, RegionRestart};
     let kinds = [Crash, Cut, RegionRestart, RegionRestart];
@@ -104,6 +115,7 @@ fn two_regions_share_each_global_key_and_queue_as_one_object() {
         layout: layout(&[2, 2]),
         has_long_spans: false,
         shares_keys: true,
+        has_pipelines: false,
         events: vec![Event {
             kind,
             region: 0,

@@ -77,6 +77,9 @@ struct Arguments {
     /// With --linearizable: let two regions share global keys and queues, also through take-overs
     #[arg(long, requires = "linearizable")]
     shared: bool,
+    /// With --linearizable: let the clients send pipelines
+    #[arg(long, requires = "linearizable")]
+    pipelines: bool,
     /// Add clients of Redis strings; not with --homes
     #[arg(long)]
     strings: bool,
@@ -93,10 +96,14 @@ struct Arguments {
 
 impl Arguments {
     fn linearizable_plan(&self, seed: u64) -> LinearizablePlan {
-        if self.shared {
+        let plan = if self.shared {
             LinearizablePlan::with_shared_keys(seed)
         } else {
             LinearizablePlan::from_seed(seed)
+        };
+        LinearizablePlan {
+            has_pipelines: self.pipelines,
+            ..plan
         }
     }
 

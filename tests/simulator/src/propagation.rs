@@ -117,7 +117,7 @@ async fn write(cluster: &Cluster, node: usize) -> Result<(Key, WriteId), (&'stat
     let key = keys.find(|key| topology.owns(topology.map.shard_of(key)));
     let written = key.zip(Value::new(&format!("\"n{node}\"")));
     let (key, value) = written.ok_or_else(|| refused("nothing".to_owned()))?;
-    let put = Operation::Write(ClientWrite::put(key.clone(), value));
+    let put = Operation::from(ClientWrite::put(key.clone(), value));
     let response = handle.execute(put, Metadata::default(), None).await;
     match response.map(|response| response.outcome) {
         Ok(ClientOutcome::Key(KeyOutcome::Created | KeyOutcome::Replaced, Some(version))) => {

@@ -5,9 +5,9 @@
 //! transaction or script that has already begun.
 
 use crate::core::accounting::weights::put_weight_max;
-use crate::core::gate::effect::{Commit, PendingWrite};
 use crate::core::gate::node_state::NodeState;
 use crate::core::gate::room::SpaceReservations;
+use crate::core::gate::run::CommittedWrite;
 use crate::core::id::Key;
 use crate::core::metadata::{GroupRole, Metadata};
 use crate::core::replica::Replica;
@@ -20,15 +20,13 @@ use crate::core::write::plan::PatchPlan;
 ///
 /// # Errors
 /// Returns a refusal if the store or the disk has no room for the write.
-pub(super) fn claim<C>(
+pub(super) fn claim(
     room: &mut SpaceReservations,
-    pending: &PendingWrite<C>,
+    write: &ClientWrite,
+    metadata: &Metadata,
     plan: &WritePlan,
     node: &mut NodeState<'_>,
 ) -> Result<u64, ClientRefusal> {
-    let PendingWrite {
-        write, metadata, ..
-    } = pending;
     let bytes = added_bytes_max(write, metadata, plan, node.replica);
     let is_in_span = metadata.is_in_span && metadata.role == GroupRole::InSpan;
     let refusal = store_refusal(room, &write.key, metadata.role, bytes, plan)
@@ -39,9 +37,9 @@ pub(super) fn claim<C>(
 
 /// If the write is a patch of a running Redis transaction or script and only removes data, credits
 /// the freed bytes to that transaction. The transaction can then move data even in a full store.
-pub(super) fn credit_span<C>(commit: &Commit<C>, replica: &mut Replica) {
-    if commit.sent.is_in_span && commit.patch.is_some() && commit.reserved_bytes == 0 {
-        replica.credit_span(commit.pushed.write.weight());
+pub(super) fn credit_span(write: &CommittedWrite, sent: &Metadata, replica: &mut Replica) {
+    if sent.is_in_span && write.patch.is_some() && write.reserved_bytes == 0 {
+        replica.credit_span(write.pushed.write.weight());
     }
 }
 

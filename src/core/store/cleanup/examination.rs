@@ -95,8 +95,7 @@ fn count_databases(
             break;
         }
     }
-    let mut slots: Vec<Slot> = SlotSet::of_range(range).iter().collect();
-    slots.retain(|slot| (first..end).contains(slot));
+    let slots = SlotSet::of_range(range).intersection(&SlotSet::between(first, end - 1));
     contents.meter.count_scan(slots.len());
     let mut sizes = contents.ledger.databases.sum(&slots);
     for key in hidden {

@@ -12,7 +12,7 @@ use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::metadata::{Metadata, read_token, token_at};
 use crate::core::request::{ClientWrite, KeyOutcome};
 use crate::core::store::{JournalPosition, PartEntry, Resume, Selection};
-use crate::core::write::{Dependencies, Version};
+use crate::core::write::{Dependencies, Value, Version};
 
 /// An upper bound on the size of a [`Part`]'s entries, excluding their values. The bound allows for
 /// a thousand keys of maximum length or for a page of tombstones, each with a write ID.
@@ -112,7 +112,7 @@ pub struct WriteRun {
     /// True if each write causally depends on the previous one. A failed condition then stops the
     /// remaining writes.
     pub is_ordered: bool,
-    /// The dependencies of the first write.
+    /// The dependencies of the writes.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
     /// The original values of the clock entries that were lowered in `metadata` to skip unavailable
@@ -199,7 +199,7 @@ impl WriteReceipt {
                 .content
                 .value()
                 .filter(|_| write.change.is_increment());
-            receipt.counter = counter.and_then(|value| value.json().parse().ok());
+            receipt.counter = counter.and_then(Value::whole_number);
             receipt.ttl_ms = state.ttl_ms(now);
         }
         receipt

@@ -8,6 +8,7 @@ use crate::core::id::Key;
 use crate::core::replica::TimePin;
 use crate::core::request::{Answer, AnswerHead, AnswerPart, Extent, KeyQuery, RedisType};
 use crate::core::write::Value;
+use crate::core::write::element::StreamId;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
 use crate::redis::keyspace::stored;
@@ -36,6 +37,11 @@ pub(crate) enum ReplyForm {
     Named(RedisType, Shown, usize),
     /// The reply to the client lists every field or member that the key's owner has returned.
     Parts(RedisType, Shown, Aggregate),
+    /// The reply lists the entries of a stream. If the command has asked for none (`is_void`), an
+    /// existing stream gives null.
+    Entries {
+        is_void: bool,
+    },
 }
 
 /// A fact about a key that a command can report without reading any of the key's fields or members.
@@ -227,6 +233,8 @@ impl ReplyForm {
                 let all = parts.chain(std::iter::repeat(None)).take(count);
                 write_parts(context, all, kind, shown).await?;
             }
+            Self::Entries { is_void: true } if answer.is_some() => context.out.null_array(),
+            Self::Entries { .. } => write_entries(context, answer).await?,
             Self::Parts(kind, shown, aggregate) => {
                 let shown = if aggregate == Aggregate::Pairs && context.out.is_resp3 {
                     Shown::Pair
@@ -249,6 +257,7 @@ impl ReplyForm {
             | Self::Parts(kind, ..)
             | Self::Fact(KeyFact::Length(kind)) => Some(kind),
             Self::Fact(KeyFact::RangeLength | KeyFact::Rank { .. }) => Some(RedisType::SortedSet),
+            Self::Entries { .. } => Some(RedisType::Stream),
             Self::Fact(_) => None,
         }
     }
@@ -307,6 +316,28 @@ async fn write_pages(
             .await?
             .ok_or(CommandError::Changed)?;
     }
+}
+
+/// Writes the entries of a stream, each with its ID and its fields.
+pub(crate) async fn write_entries(
+    context: &mut Context<'_>,
+    answer: Option<&Answer>,
+) -> CommandResult {
+    let start = context.out.mark();
+    let mut count = 0;
+    for entry in answer.into_iter().flat_map(Answer::parts).flatten() {
+        let out = &mut context.out;
+        out.begin(Aggregate::Array, 2);
+        out.bulk(StreamId::of_label(entry.label).to_string())?;
+        let fields: Vec<_> =
+            stored::entry_fields(str::from_utf8(entry.content).unwrap_or_default()).collect();
+        out.begin(Aggregate::Array, fields.len());
+        fields.into_iter().try_for_each(|it| out.bulk(it))?;
+        context.pace.spend(entry.content.len()).await;
+        count += 1;
+    }
+    context.out.enclose(start, Aggregate::Array, count);
+    Ok(())
 }
 
 async fn write_parts(

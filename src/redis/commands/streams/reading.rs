@@ -1,12 +1,12 @@
 //! The commands that read the entries of streams.
 
 use super::{ask, greatest_id, id_range, parse_id};
-use crate::core::request::{Answer, KeyQuery};
+use crate::core::request::KeyQuery;
 use crate::core::write::boxes::integer;
 use crate::core::write::element::StreamId;
 use crate::redis::commands::call::Call;
 use crate::redis::commands::context::Context;
-use crate::redis::keyspace::stored;
+use crate::redis::commands::ops::queries::{Query, ReplyForm, write_entries};
 use crate::redis::resp::error::{
     CommandError, CommandResult, NEGATIVE_TIMEOUT, NOT_AN_INTEGER, SYNTAX,
 };
@@ -20,24 +20,6 @@ fn entries(first: StreamId, last: StreamId, is_reversed: bool, limit: usize) -> 
         offset: 0,
         limit,
     }
-}
-
-async fn write_entries(context: &mut Context<'_>, answer: Option<&Answer>) -> CommandResult {
-    let start = context.out.mark();
-    let mut count = 0;
-    for entry in answer.into_iter().flat_map(Answer::parts).flatten() {
-        let out = &mut context.out;
-        out.begin(Aggregate::Array, 2);
-        out.bulk(StreamId::of_label(entry.label).to_string())?;
-        let fields: Vec<_> =
-            stored::entry_fields(str::from_utf8(entry.content).unwrap_or_default()).collect();
-        out.begin(Aggregate::Array, fields.len());
-        fields.into_iter().try_for_each(|it| out.bulk(it))?;
-        context.pace.spend(entry.content.len()).await;
-        count += 1;
-    }
-    context.out.enclose(start, Aggregate::Array, count);
-    Ok(())
 }
 
 /// Parses one end of a range of stream IDs, and returns it as an inclusive bound.
@@ -61,11 +43,7 @@ fn parse_bound(text: &[u8], is_start: bool) -> CommandResult<StreamId> {
 }
 
 /// XRANGE and XREVRANGE.
-pub(crate) async fn xrange(
-    context: &mut Context<'_>,
-    call: Call<'_>,
-    is_reversed: bool,
-) -> CommandResult {
+pub(crate) fn xrange(call: Call, is_reversed: bool) -> CommandResult<Query> {
     let [start, end] = if is_reversed { [3, 2] } else { [2, 3] };
     let first = parse_bound(call.argument(start), true)?;
     let last = parse_bound(call.argument(end), false)?;
@@ -78,17 +56,12 @@ pub(crate) async fn xrange(
             .ok_or(SYNTAX)?;
         limit = call.integer(index)?.try_into().unwrap_or(0);
     }
-    let answer = ask(
-        context,
-        call.key(),
-        entries(first, last, is_reversed, limit),
-    )
-    .await?;
-    if limit == 0 && answer.is_some() {
-        context.out.null_array();
-        return Ok(());
-    }
-    write_entries(context, answer.as_ref()).await
+    Ok(Query {
+        request: entries(first, last, is_reversed, limit),
+        reply: ReplyForm::Entries {
+            is_void: limit == 0,
+        },
+    })
 }
 
 /// The options of XREAD.

@@ -56,10 +56,10 @@ pub(super) const READS: &str = "\
 GET $s; HGET $h $name; HMGET $h $name $name; HEXISTS $h $name; HLEN $h; SISMEMBER $m $name; SCARD $m
 ZSCORE|ZRANK $z $name; ZCARD $z; ZRANGE $z $rank $rank; TTL|EXISTS|TYPE $key";
 
-/// A pipeline of these can travel to another shard as one run.
+/// A pipeline of these can pass the layers as one run.
 pub(super) const WRITES: &str = "\
 SET $s $value; SETEX $s $seconds $value; HSET|HMSET $h $name $value; SADD $m $name $name
-ZADD $z $score $name; EXPIRE $key $seconds; DEL $key";
+ZADD $z $score $name; EXPIRE $key $seconds; DEL $key; INCR|DECR $s; HINCRBY $h n $number";
 
 /// The first of these need a site.
 pub(super) const FOR_SITES: &str = "\

@@ -26,12 +26,17 @@ impl RedisConnection {
     ///
     /// A reply is `nil`, a scalar's text, or `[A B]`. An error keeps its `-`.
     pub async fn call(&mut self, pipeline: &str) -> Option<String> {
+        Some(self.call_each(pipeline).await?.join("; "))
+    }
+
+    /// Like [`RedisConnection::call`], but keeps the replies apart.
+    pub async fn call_each(&mut self, pipeline: &str) -> Option<Vec<String>> {
         let commands: Vec<String> = pipeline.split("; ").map(encode).collect();
         self.stream
             .write_all(commands.concat().as_bytes())
             .await
             .ok()?;
-        Some(self.replies(commands.len()).await?.join("; "))
+        self.replies(commands.len()).await
     }
 
     async fn replies(&mut self, count: usize) -> Option<Vec<String>> {

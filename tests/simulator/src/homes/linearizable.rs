@@ -33,6 +33,7 @@ use crate::run::RunReport;
 use crate::violation::Violation;
 
 const CLIENTS_PER_NODE: usize = 2;
+const PIPELINE_CALLS_MAX: usize = 6;
 
 /// No wait for a reply or for the cluster may take longer. A planned stop can take 30 s.
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -48,6 +49,8 @@ pub struct LinearizablePlan {
     pub has_long_spans: bool,
     /// True if the clients of two regions share global keys and queues.
     pub shares_keys: bool,
+    /// True if a client sends several calls at once. The judge lets them take effect in any order.
+    pub has_pipelines: bool,
     /// The cluster recovers from each of these before the next one.
     pub events: Vec<Event>,
 }
@@ -79,6 +82,7 @@ impl LinearizablePlan {
                 .map(|_| Event::draw(rng, &layout, shares_keys))
                 .collect(),
             shares_keys,
+            has_pipelines: false,
             layout,
         }
     }
@@ -182,8 +186,15 @@ impl<'a> Run<'a> {
         while !self.pace.is_over() {
             connection = connection.or_else(|| self.deployment.connect(node));
             if let Some(open) = &mut connection {
-                let request = workload.borrow_mut().begin(node, self.now_ms());
-                if self.call(node, workload, open, &request).await? == Outcome::NoReply {
+                let count = if self.plan.has_pipelines {
+                    rng.random_range(1..=PIPELINE_CALLS_MAX)
+                } else {
+                    1
+                };
+                let begin = |_| workload.borrow_mut().begin(node, self.now_ms());
+                let requests: Vec<_> = (0..count).map(begin).collect();
+                let outcomes = self.call(node, workload, open, &requests).await?;
+                if outcomes.contains(&Outcome::NoReply) {
                     connection = None;
                 }
             }
@@ -192,23 +203,30 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Sends a request, and records its outcome.
+    /// Sends the requests as one pipeline, and records their outcomes.
     async fn call(
         &self,
         node: usize,
         workload: &RefCell<Workload>,
         connection: &mut RedisConnection,
-        request: &Request,
-    ) -> Result<Outcome, Violation> {
-        let pipeline = &request.pipeline;
-        let Ok(replies) = timeout(PATIENCE, connection.call(pipeline)).await else {
+        requests: &[Request],
+    ) -> Result<Vec<Outcome>, Violation> {
+        let pipelines: Vec<_> = requests.iter().map(|it| it.pipeline.as_str()).collect();
+        let pipeline = pipelines.join("; ");
+        let Ok(replies) = timeout(PATIENCE, connection.call_each(&pipeline)).await else {
             return Err(self.violation("no reply", &format!("n{node} got `{pipeline}`")));
         };
         let now_ms = self.now_ms();
         log::debug!("{now_ms} ms: n{node} got `{pipeline}`: {replies:?}");
-        let outcome = Outcome::of(replies.as_deref());
-        workload.borrow_mut().end(request, outcome.clone(), now_ms);
-        Ok(outcome)
+        let mut replies = replies.map(Vec::into_iter);
+        let end = |request: &Request| {
+            let count = request.pipeline.split("; ").count();
+            let own = (replies.as_mut()).map(|it| it.take(count).collect::<Vec<_>>().join("; "));
+            let outcome = Outcome::of(own.as_deref());
+            workload.borrow_mut().end(request, outcome.clone(), now_ms);
+            outcome
+        };
+        Ok(requests.iter().map(end).collect())
     }
 
     /// Reads each group once more in its region, and requires that all other regions agree.
@@ -232,8 +250,14 @@ impl<'a> Run<'a> {
         let workload = &self.workloads[deployment.site_of(node)];
         let request = workload.borrow_mut().begin_read(group, node, self.now_ms());
         let own = self
-            .call(node, workload, &mut connect(node)?, &request)
-            .await?;
+            .call(
+                node,
+                workload,
+                &mut connect(node)?,
+                std::slice::from_ref(&request),
+            )
+            .await?
+            .remove(0);
         let other = (node + 1) % deployment.nodes().len();
         let regions = 0..self.workloads.len();
         let distant = regions.filter(|it| *it != deployment.site_of(node));

@@ -144,7 +144,7 @@ impl Worker {
     pub(super) async fn write_at_each_node(mut self) {
         let key = Key::new("shared 0").expect("the name is short enough for a key");
         let value = Value::new(&format!("\"{:0>98}\"", 0)).expect("a string is not nested");
-        let put = || Operation::Write(ClientWrite::put(key.clone(), value.clone()));
+        let put = || Operation::from(ClientWrite::put(key.clone(), value.clone()));
         for address in self.workload.addresses.clone() {
             while self.try_node(address, put()).await.is_none() {
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -168,12 +168,12 @@ impl Worker {
 
     async fn put(&mut self, key: String, value: &str) {
         let value = Value::new(value).expect("a string is not nested");
-        let put = |key| Operation::Write(ClientWrite::put(key, value.clone()));
+        let put = |key| Operation::from(ClientWrite::put(key, value.clone()));
         self.execute(&key, put).await;
     }
 
     async fn delete_own(&mut self, index: u32) {
-        let delete = |key| Operation::Write(ClientWrite::delete(key));
+        let delete = |key| Operation::from(ClientWrite::delete(key));
         self.execute(&self.own_key(index), delete).await;
         self.expected.insert(index, None);
         self.workload.increment("deletes");
