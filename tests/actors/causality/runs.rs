@@ -174,7 +174,7 @@ fn a_refusal_shortens_a_run_and_is_the_response_only_for_its_first_write() {
         let (_, response) = node.run(vec![delete.clone(), put("b")]).await;
         assert_eq!(outcomes(&response), [KeyOutcome::DeletedAbsent]);
         let (written, response) = node.run(vec![put("b"), delete]).await;
-        assert!(written.is_empty());
+        assert_eq!(written, [] as [String; 0]);
         assert_eq!(refusal(response), ClientRefusal::StoreFull);
     });
 }
