@@ -7,7 +7,7 @@ use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::writer::{Member, ShardRange};
 use crate::core::metadata::waiver::WriterCaps;
-use crate::core::request::{ClientWrite, KeyOutcome};
+use crate::core::request::{Change, ClientWrite, Edit, KeyOutcome};
 use crate::core::wire::forward::{Wait, WriteReceipt, WriteRun};
 use crate::service::error::ServiceError;
 use crate::service::reads::snapshot::RequestContext;
@@ -76,7 +76,7 @@ impl NodeSession {
     /// A conflict or a rejection is the last result.
     pub(crate) async fn write_in_order(
         &self,
-        writes: Vec<ClientWrite>,
+        mut writes: Vec<ClientWrite>,
         caller: &mut Caller,
     ) -> Receipts {
         let topology = self.handle().topology();
@@ -84,6 +84,15 @@ impl NodeSession {
         let Some(shard) = writes.first().map(|it| topology.map.shard_of(&it.key)) else {
             return Vec::new();
         };
+        let local_range = own_range.filter(|it| it.shard() == shard);
+        if local_range.is_none() {
+            // A receipt on the wire has no place for the sum that such an edit returns.
+            let adds = |it: &ClientWrite| matches!(&it.change, Change::Edit(edit) if matches!(**edit, Edit::Add(_)));
+            writes.truncate(writes.iter().position(adds).unwrap_or(writes.len()));
+        }
+        if writes.is_empty() {
+            return Vec::new();
+        }
         let batch = Batch {
             writes,
             is_ordered: true,
@@ -95,7 +104,7 @@ impl NodeSession {
         let (Ok(context), Ok(())) = (context, caller.check_lease()) else {
             return Vec::new();
         };
-        let result = match own_range.filter(|it| it.shard() == shard) {
+        let result = match local_range {
             Some(range) => self.write_here(batch, range, context, caller).await,
             None => self.write_batch(&batch, context, caller).await,
         };
