@@ -237,14 +237,15 @@ impl<T: Clone, S: Summary<T>> Sequence<T, S> {
             return self.partition_point(is_before);
         };
         let start = finger.load(Relaxed).saturating_sub(FINGER_REACH);
-        let near = root
-            .leaf_from(start)
-            .iter()
-            .take(2 * FINGER_REACH)
-            .position(|it| !is_before(it));
-        let index = match near {
-            Some(offset @ 1..) => start + offset,
-            _ => root.partition_point(is_before),
+        let leaf = root.leaf_from(start);
+        let near = &leaf[..leaf.len().min(2 * FINGER_REACH)];
+        let offset = near.iter().take_while(|it| is_before(it)).count();
+        let is_not_earlier = offset > 0 || start == 0;
+        let is_not_later = offset < near.len() || start + offset == root.len;
+        let index = if is_not_earlier && is_not_later {
+            start + offset
+        } else {
+            root.partition_point(is_before)
         };
         finger.store(index, Relaxed);
         index
@@ -581,7 +582,7 @@ mod tests {
             let number = rng.random_range(0..1_000);
             let index = model.partition_point(|it| *it < number);
             assert_eq!(sequence.partition_point(|it| *it < number), index);
-            for bound in [number, number, number + 2, number] {
+            for bound in [number, number, number + 2, number, 0, 0, 1_000, 1_000] {
                 let is_before = |it: &u32| *it < bound;
                 assert_eq!(
                     sequence.nearby_partition_point(is_before),
