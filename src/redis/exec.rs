@@ -43,6 +43,7 @@ use self::transaction::Transaction;
 use super::commands::call::{Call, Outcome};
 use super::commands::context::{Context, NextExpiry};
 use super::commands::increments;
+use super::commands::ops::string_edit;
 use super::commands::signature::Signature;
 use super::commands::spec::Handler;
 use super::commands::table::{self, Row};
@@ -482,6 +483,11 @@ impl Executor {
                     .map(Outcome::from)
             }
             Handler::Edit(edit) => Box::pin(edit.run(context, call)).await.map(Outcome::from),
+            Handler::OnString(parse) => {
+                Box::pin(string_edit::run(context, call.key(), parse(call)?))
+                    .await
+                    .map(Outcome::from)
+            }
             Handler::Evaluate(usage) => {
                 let Within::Group(run) = within else {
                     unreachable!("a script is always in a group, and calls no other");

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use super::call::Call;
 use super::context::{Context, deletion};
-use super::ops::string_edit::{self, REDIS_BYTES_MAX, StringEdit};
+use super::ops::string_edit::{self, REDIS_BYTES_MAX, StringEdit, StringStep};
 use crate::core::request::ClientWrite;
 use crate::core::write::boxes::integer;
 use crate::redis::keyspace::stored;
@@ -36,34 +36,31 @@ fn set_bit(bytes: &mut [u8], offset: usize, is_set: bool) {
     }
 }
 
-pub(crate) async fn getbit(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) fn getbit(call: Call<'_>) -> CommandResult<StringStep<'_>> {
     let offset = parse_offset(call.argument(2), 1)?;
-    let is_set = string_edit::inspect(context, call.key(), |it| {
-        Ok(bit_at(it.unwrap_or_default(), offset))
-    })
-    .await?;
-    context.out.flag(is_set);
-    Ok(())
+    Ok(Box::new(move |string, out| {
+        out.flag(bit_at(string.bytes(), offset));
+        Ok(())
+    }))
 }
 
-pub(crate) async fn setbit(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) fn setbit(call: Call<'_>) -> CommandResult<StringStep<'_>> {
     let offset = parse_offset(call.argument(2), 1)?;
     let Some(bit @ (0 | 1)) = integer(call.argument(3)) else {
         return Err(CommandError::invalid(
             "bit is not an integer or out of range",
         ));
     };
-    let mut string = StringEdit::read(context, call.key()).await?;
-    let was_set = bit_at(&string.bytes, offset);
-    context.out.flag(was_set);
-    // An unchanged string is not written back, because that write could overwrite bits that another
-    // site has set concurrently.
-    if offset / 8 < string.bytes.len() && was_set == (bit == 1) {
-        return Ok(());
-    }
-    string.pad(context, offset / 8 + 1)?;
-    set_bit(&mut string.bytes, offset, bit == 1);
-    string.write(context).await
+    Ok(Box::new(move |string, out| {
+        let was_set = bit_at(string.bytes(), offset);
+        // An unchanged string is not written back, because that write could overwrite bits that
+        // another site has set concurrently.
+        if offset / 8 >= string.bytes().len() || was_set != (bit == 1) {
+            set_bit(string.change(offset / 8 + 1, out)?, offset, bit == 1);
+        }
+        out.flag(was_set);
+        Ok(())
+    }))
 }
 
 /// Parses the optional unit at argument `index`, and returns its size in bits: 1 for BIT, and
@@ -90,13 +87,12 @@ fn split_at_bytes(bits: Range<usize>) -> [Range<usize>; 3] {
     [bits.start..start, start / 8..end / 8, end..bits.end]
 }
 
-pub(crate) async fn bitcount(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let count = string_edit::inspect(context, call.key(), |it| {
-        it.map_or(Ok(0), |bytes| count_bits(bytes, call))
+pub(crate) fn bitcount(call: Call<'_>) -> StringStep<'_> {
+    Box::new(move |string, out| {
+        let count = string.exists.then(|| count_bits(string.bytes(), call));
+        out.integer(count.unwrap_or(Ok(0))?);
+        Ok(())
     })
-    .await?;
-    context.out.integer(count);
-    Ok(())
 }
 
 fn count_bits(bytes: &[u8], call: Call) -> CommandResult<usize> {
@@ -114,20 +110,23 @@ fn count_bits(bytes: &[u8], call: Call) -> CommandResult<usize> {
     Ok(in_bytes + head.chain(tail).filter(|it| bit_at(bytes, *it)).count())
 }
 
-pub(crate) async fn bitpos(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) fn bitpos(call: Call<'_>) -> CommandResult<StringStep<'_>> {
     let is_set = match call.integer(2)? {
         bit @ (0 | 1) => bit == 1,
         _ => return Err(CommandError::invalid("The bit argument must be 1 or 0.")),
     };
-    let find = |string: Option<&[u8]>| match string {
-        Some(bytes) => find_bit(bytes, is_set, call),
-        None => Ok((!is_set).then_some(0)),
-    };
-    match string_edit::inspect(context, call.key(), find).await? {
-        Some(offset) => context.out.integer(offset),
-        None => context.out.integer(-1),
-    }
-    Ok(())
+    Ok(Box::new(move |string, out| {
+        let found = if string.exists {
+            find_bit(string.bytes(), is_set, call)?
+        } else {
+            (!is_set).then_some(0)
+        };
+        match found {
+            Some(offset) => out.integer(offset),
+            None => out.integer(-1),
+        }
+        Ok(())
+    }))
 }
 
 fn find_bit(bytes: &[u8], is_set: bool, call: Call) -> CommandResult<Option<usize>> {
@@ -204,14 +203,10 @@ pub(crate) async fn bitop(context: &mut Context<'_>, call: Call<'_>) -> CommandR
         } else {
             operator
         };
-        let combine = |string: Option<&[u8]>| {
-            let bytes = string.unwrap_or_default();
-            room.resize(result.len().max(bytes.len()))
-                .map_err(|_| CommandError::NoRoom)?;
-            step.apply(&mut result, bytes);
-            Ok(())
-        };
-        string_edit::inspect(context, source, combine).await?;
+        let string = StringEdit::read(context, source).await?;
+        room.resize(result.len().max(string.bytes().len()))
+            .map_err(|_| CommandError::NoRoom)?;
+        step.apply(&mut result, string.bytes());
         context.pace.spend(result.len()).await;
     }
     context.out.integer(result.len());

@@ -256,7 +256,7 @@ impl<'a> Context<'a> {
         })
     }
 
-    fn record_lookup(&mut self, key: Option<&Key>, is_hit: bool) {
+    pub(crate) fn record_lookup(&mut self, key: Option<&Key>, is_hit: bool) {
         if let (Some(script), Some(key), false) = (&mut self.script, key, is_hit) {
             script.add_absent(key);
         }

@@ -7,6 +7,7 @@ use super::keys::expiry;
 use super::ops::edits::EditCommand;
 use super::ops::lifetime::TimeUnit;
 use super::ops::queries::Query;
+use super::ops::string_edit::StringStep;
 use super::strings::{self, set};
 use super::{increments, lists};
 use crate::core::request::{ClientWrite, KeyOutcome, RedisType};
@@ -23,6 +24,8 @@ pub(crate) enum Sharing {
     Value,
     Query(fn(Call) -> CommandResult<Query>),
     Write(SingleWrite),
+    /// The command shares one read and at most one write with its neighbours on the same key.
+    OnString(fn(Call<'_>) -> CommandResult<StringStep<'_>>),
     /// The command publishes a message.
     Message,
 }

@@ -7,6 +7,7 @@ use super::call::{Call, Outcome};
 use super::context::Context;
 use super::ops::edits::EditCommand;
 use super::ops::queries::Query;
+use super::ops::string_edit::StringStep;
 use super::sharing::{Sharing, SingleWrite};
 use super::signature::{KeyPlaces, Signature};
 use crate::core::wire::relay::ScriptUse;
@@ -25,6 +26,8 @@ pub(crate) enum Handler {
     Ask(fn(Call) -> CommandResult<Query>),
     /// One edit of a collection.
     Edit(EditCommand),
+    /// A read or a change of the bytes of one string.
+    OnString(fn(Call<'_>) -> CommandResult<StringStep<'_>>),
     Evaluate(ScriptUse),
     Session(Control),
     /// The command gets `UNSUPPORTED` with this reason.
@@ -180,6 +183,7 @@ pub(super) const fn command(
         sharing: match handler {
             Handler::Ask(parse) => Some(Sharing::Query(parse)),
             Handler::Edit(edit) => Some(Sharing::Write(SingleWrite::Edit(edit))),
+            Handler::OnString(parse) => Some(Sharing::OnString(parse)),
             _ => None,
         },
         blocking: None,
@@ -204,7 +208,7 @@ pub(super) const fn refused(name: &'static str, reason: &'static str) -> Command
 /// Builder methods for the optional properties of a command.
 impl CommandSpec {
     /// Lets the command be batched with its neighbours in a pipeline. Commands with the handler
-    /// `Ask` or `Edit` are batched without this call.
+    /// `Ask`, `Edit` or `OnString` are batched without this call.
     pub(super) const fn sharing(mut self, sharing: Sharing) -> Self {
         self.sharing = Some(sharing);
         self

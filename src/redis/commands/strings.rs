@@ -8,13 +8,13 @@ use super::increments;
 use super::ops::answers;
 use super::ops::lifetime::{Lifetime, TimeOption};
 use super::ops::removal::remove_seen;
-use super::ops::string_edit::{self, StringEdit};
+use super::ops::string_edit::{self, StringEdit, StringStep};
 use crate::core::id::Key;
 use crate::core::request::{ClientWrite, KeyOutcome, RedisType};
 use crate::core::write::patch::Patch;
 use crate::redis::keyspace::stored;
 use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
-use crate::redis::resp::output::Aggregate;
+use crate::redis::resp::output::{Aggregate, Output};
 use crate::redis::resp::request::is_word;
 use crate::service::ServiceError;
 
@@ -42,48 +42,48 @@ pub(crate) async fn strlen(context: &mut Context<'_>, call: Call<'_>) -> Command
     Ok(())
 }
 
-pub(crate) async fn getrange(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) fn getrange(call: Call<'_>) -> CommandResult<StringStep<'_>> {
     let first = call.integer(2)?;
     let last = call.integer(3)?;
-    let Some(value) = context.read(call.key()).await?.value else {
-        return context.out.bulk("");
-    };
-    let value = string_edit::expanded(context, value).await?;
-    let bytes = stored::string(&value)?;
-    let range = string_edit::range_of(bytes.len(), first, last);
-    // As in Redis, negative offsets that are out of order give an empty string, even if both are
-    // clamped to the first byte.
-    let selected = bytes.get(range).filter(|_| first >= 0 || first <= last);
-    context.out.bulk(selected.unwrap_or_default())
+    Ok(Box::new(move |string, out| {
+        let bytes = string.bytes();
+        let range = string_edit::range_of(bytes.len(), first, last);
+        // As in Redis, negative offsets that are out of order give an empty string, even if both
+        // are clamped to the first byte.
+        let selected = bytes.get(range).filter(|_| first >= 0 || first <= last);
+        out.bulk(selected.unwrap_or_default())
+    }))
 }
 
-pub(crate) async fn append(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let string = StringEdit::read(context, call.key()).await?;
-    let end = string.bytes.len();
-    overwrite(context, string, end, call.argument(2)).await
+pub(crate) fn append(call: Call<'_>) -> StringStep<'_> {
+    Box::new(move |string, out| {
+        let end = string.bytes().len();
+        overwrite(string, end, call.argument(2), out)
+    })
 }
 
-pub(crate) async fn setrange(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) fn setrange(call: Call<'_>) -> CommandResult<StringStep<'_>> {
     let offset = usize::try_from(call.integer(2)?)
         .map_err(|_| CommandError::invalid("offset is out of range"))?;
-    if call.argument(3).is_empty() {
-        return strlen(context, call).await;
-    }
-    let string = StringEdit::read(context, call.key()).await?;
-    overwrite(context, string, offset, call.argument(3)).await
+    Ok(Box::new(move |string, out| {
+        if call.argument(3).is_empty() {
+            out.integer(string.bytes().len());
+            return Ok(());
+        }
+        overwrite(string, offset, call.argument(3), out)
+    }))
 }
 
-async fn overwrite(
-    context: &mut Context<'_>,
-    mut string: StringEdit<'_>,
+fn overwrite(
+    string: &mut StringEdit,
     offset: usize,
     bytes: &[u8],
+    out: &mut Output,
 ) -> CommandResult {
     let end = offset.saturating_add(bytes.len());
-    string.pad(context, end)?;
-    string.bytes[offset..end].copy_from_slice(bytes);
-    context.out.integer(string.bytes.len());
-    string.write(context).await
+    string.change(end, out)?[offset..end].copy_from_slice(bytes);
+    out.integer(string.bytes().len());
+    Ok(())
 }
 
 pub(crate) async fn getex(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {

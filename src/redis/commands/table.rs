@@ -25,7 +25,7 @@ use super::signature::KeyPlaces::{
     Pairs, Sources, Streams, TargetAndSources,
 };
 use super::sorted_sets::{self, RangeBy, combinations};
-use super::spec::Handler::{self, Ask, Edit, Evaluate, Immediate, Session};
+use super::spec::Handler::{self, Ask, Edit, Evaluate, Immediate, OnString, Session};
 use super::spec::{CommandSpec, Control, Flags, command, refused};
 use super::streams::{self, reading};
 use super::strings::{self, set};
@@ -94,8 +94,8 @@ const STRINGS: &[CommandSpec] = &[
     command("GETEX", -2, First, Update, awaited!(strings::getex))
         .with(Flags::LOOKUP).with(Flags::TOUCHES),
     command("STRLEN", 2, First, Read, awaited!(strings::strlen)),
-    command("GETRANGE", 4, First, Read, awaited!(strings::getrange)),
-    command("SUBSTR", 4, First, Read, awaited!(strings::getrange)),
+    command("GETRANGE", 4, First, Read, OnString(strings::getrange)),
+    command("SUBSTR", 4, First, Read, OnString(strings::getrange)),
     command("INCR", 2, First, Count, awaited!(strings::incr, 1))
         .with(Flags::CARRIES_EXPIRY).sharing(Sharing::Write(SingleWrite::Increment(1))),
     command("DECR", 2, First, Count, awaited!(strings::incr, -1))
@@ -111,9 +111,9 @@ const STRINGS: &[CommandSpec] = &[
         .with(Flags::REMOVES).with(Flags::LOOKUP),
     command("INCRBYFLOAT", 3, First, Add, awaited!(increments::incrbyfloat)),
     command("MSETNX", -3, Pairs, LocalReplace, awaited!(set::msetnx)),
-    command("APPEND", 3, First, LocalUpdate, awaited!(strings::append))
+    command("APPEND", 3, First, LocalUpdate, OnString(|call| Ok(strings::append(call))))
         .with(Flags::COPIES),
-    command("SETRANGE", 4, First, LocalUpdate, awaited!(strings::setrange))
+    command("SETRANGE", 4, First, LocalUpdate, OnString(strings::setrange))
         .with(Flags::PADS),
     refused("LCS", reasons::COMPUTATIONS),
 ];
@@ -367,11 +367,11 @@ const STREAMS: &[CommandSpec] = &[
 
 #[rustfmt::skip]
 const BITMAPS: &[CommandSpec] = &[
-    command("GETBIT", 3, First, Read, awaited!(bitmaps::getbit)),
-    command("SETBIT", 4, First, LocalUpdate, awaited!(bitmaps::setbit))
+    command("GETBIT", 3, First, Read, OnString(bitmaps::getbit)),
+    command("SETBIT", 4, First, LocalUpdate, OnString(bitmaps::setbit))
         .with(Flags::PADS),
-    command("BITCOUNT", -2, First, Read, awaited!(bitmaps::bitcount)),
-    command("BITPOS", -3, First, Read, awaited!(bitmaps::bitpos)),
+    command("BITCOUNT", -2, First, Read, OnString(|call| Ok(bitmaps::bitcount(call)))),
+    command("BITPOS", -3, First, Read, OnString(bitmaps::bitpos)),
     command("BITOP", -4, FromSecond, LocalUpdate, awaited!(bitmaps::bitop))
         .with(Flags::COPIES),
     command("BITFIELD", -2, First, LocalUpdate, awaited!(fields::bitfield, true))

@@ -12,6 +12,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::core::request::{AnswerPart, RedisType};
 use crate::core::write::Value;
 use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
@@ -29,6 +31,14 @@ pub(crate) fn string(value: &Value) -> CommandResult<Cow<'_, [u8]>> {
         } else {
             CommandError::WrongType
         }
+    })
+}
+
+/// Like [`string`], but the result outlives `value`. A raw string is not copied.
+pub(crate) fn shared_string(value: &Value) -> CommandResult<Bytes> {
+    Ok(match string(value)? {
+        Cow::Borrowed(bytes) if value.is_raw() => Bytes::from_owner(value.clone()).slice_ref(bytes),
+        bytes => bytes.into_owned().into(),
     })
 }
 

@@ -39,7 +39,7 @@ fn an_error_within_a_run_affects_no_other_command() {
 #[test]
 fn increments_in_a_run_get_the_replies_that_they_get_alone() {
     let cluster = redis::sharded(&[]);
-    let mut client = Client::of(&cluster[0]);
+    let mut client = Client::of(&cluster[0]).select(2);
     for shard in ["s0", "s1"] {
         let [n, x, h, z] = ["n", "x", "h", "z"].map(|stem| name_in(&cluster[0], shard, stem));
         client.expect(&format!("INCRBYFLOAT {x} 0.5"), "0.5");
@@ -70,6 +70,52 @@ fn increments_in_a_run_get_the_replies_that_they_get_alone() {
             client.expect(&format!("INCRBYFLOAT {x} -1"), "1");
         }
     }
+}
+
+#[test]
+fn commands_on_one_string_see_each_other_and_fail_alone() {
+    let cluster = redis::sharded(&[("body-max-bytes", "100000")]);
+    let mut client = Client::of(&cluster[0]).select(2);
+    for shard in ["s0", "s1"] {
+        let [s, h] = ["s", "h"].map(|stem| name_in(&cluster[0], shard, stem));
+        client.expect_all(&[
+            (format!("SETEX {s} 1000 a"), "OK"),
+            (format!("APPEND {s} b"), "2"),
+            (format!("SETBIT {s} 6 1"), "0"),
+            (format!("SETBIT {s} 6 1"), "1"),
+            (format!("SETRANGE {s} 2 de"), "4"),
+            (format!("SETRANGE {s} 200000 x"), "-UNSUPPORTED"),
+            (format!("APPEND {s} f"), "5"),
+            (format!("SETBIT {s} 0 2"), "-ERR"),
+            (format!("APPEND {s} g"), "6"),
+            (format!("GETRANGE {s} 0 -1"), "cbdefg"),
+            (format!("GETBIT {s} 6"), "1"),
+            (format!("BITCOUNT {s} 0"), "-ERR"),
+            (format!("BITPOS {s} 1"), "1"),
+            (format!("HSET {h} f 1"), "1"),
+            (format!("APPEND {h} a"), "-WRONGTYPE"),
+            (format!("SETBIT {h} x 1"), "-ERR"),
+        ]);
+        client.expect_ttl(&s, 1_000);
+    }
+}
+
+#[test]
+fn concurrent_pipelines_of_appends_lose_and_repeat_nothing() {
+    const COUNT: i64 = 500;
+    let cluster = redis::site(2, &[]);
+    let work = |mut client: Client| -> Vec<i64> {
+        let replies = client.pipeline((0..COUNT).map(|_| "APPEND s x"));
+        replies.iter().map(|it| it.number().unwrap()).collect()
+    };
+    let [at_home, relaying] = clients(&cluster);
+    let mut lengths = thread::scope(|scope| {
+        let other = scope.spawn(|| work(relaying));
+        [work(at_home), other.join().unwrap()].concat()
+    });
+    lengths.sort_unstable();
+    assert!(lengths.into_iter().eq(1..=2 * COUNT));
+    cluster.await_convergence(TIMEOUT);
 }
 
 #[test]

@@ -175,14 +175,13 @@ pub(crate) async fn bitfield(
         ));
     }
     let mut string = StringEdit::read(context, call.key()).await?;
-    let mut has_changed = length > Some(string.bytes.len());
-    if let Some(length) = length {
-        string.pad(context, length)?;
+    if let Some(length) = length.filter(|it| *it > string.bytes().len()) {
+        string.change(length, &mut context.out)?;
     }
     context.out.begin(Aggregate::Array, operations.len());
     for operation in operations {
         context.pace.spend(operation.field.width).await;
-        let old = operation.field.read(&string.bytes);
+        let old = operation.field.read(string.bytes());
         let Some(new) = operation.applied_to(old) else {
             context.out.null();
             continue;
@@ -193,12 +192,9 @@ pub(crate) async fn bitfield(
             new
         });
         if new != old {
-            operation.field.write(&mut string.bytes, new);
-            has_changed = true;
+            let bytes = string.change(0, &mut context.out)?;
+            operation.field.write(bytes, new);
         }
     }
-    if has_changed {
-        string.write(context).await?;
-    }
-    Ok(())
+    string.save(context).await
 }

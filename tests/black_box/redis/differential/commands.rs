@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::templates::{
     AFTER_WATCH, BEFORE_WATCH, COLLECTION_EDITS, FOR_HASHES_AND_SETS, FOR_KEYS, FOR_LISTS,
-    FOR_SITES, FOR_SORTED_SETS, FOR_STREAMS, OTHERS, POPS, READS, STRING_EDITS, WRITES,
+    FOR_SITES, FOR_SORTED_SETS, FOR_STREAMS, ONE_STRING, OTHERS, POPS, READS, STRING_EDITS, WRITES,
 };
 
 pub(super) type Command = Vec<Vec<u8>>;
@@ -195,6 +195,15 @@ impl Generator {
                 commands.splice(..0, start);
                 commands.push(self.fill("GET|GET|GET|WATCH w"));
                 commands.push(self.fill("EXEC|EXEC|EXEC|DISCARD"));
+            }
+            30..33 if self.names.contains("setbit") => {
+                let read = self.fill("GET $s");
+                for _ in 0..12 {
+                    let mut command = self.draw(&[ONE_STRING]);
+                    command[1].clone_from(&read[1]);
+                    commands.push(command);
+                }
+                commands.push(read);
             }
             _ => {}
         }

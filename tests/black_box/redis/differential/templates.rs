@@ -61,6 +61,11 @@ pub(super) const WRITES: &str = "\
 SET $s $value; SETEX $s $seconds $value; HSET|HMSET $h $name $value; SADD $m $name $name
 ZADD $z $score $name; EXPIRE $key $seconds; DEL $key; INCR|DECR $s; HINCRBY $h n $number";
 
+/// A pipeline of these on one key can share one read and one write of the string.
+pub(super) const ONE_STRING: &str = "\
+APPEND $s $value; SETRANGE $s 0|1|7|3000|-1 $value; SETBIT $s $offset 0|1|1|2; SETBIT $s $offset 0|1
+GETBIT $s $offset; GETRANGE $s $rank $rank; BITCOUNT $s; BITPOS $s 0|1 $rank";
+
 /// The first of these need a site.
 pub(super) const FOR_SITES: &str = "\
 ROLE; HSETNX $h $name $value; HSETNX|HSET $h $name $number; HGETALL|TTL $h; ZRANGE $z 0 9 WITHSCORES
