@@ -71,9 +71,9 @@ impl NodeSession {
         .await
     }
 
-    /// Makes unconditional writes of one shard in order, each after the one before. Returns a result
-    /// for each write that was or may have been executed, and does not retry the remaining writes.
-    /// A conflict or a rejection is the last result.
+    /// Makes unconditional writes of one shard in order, each after the one before. Returns a
+    /// result for each write that was or may have been executed, and does not retry the remaining
+    /// writes. A conflict or a rejection is the last result.
     pub(crate) async fn write_in_order(
         &self,
         mut writes: Vec<ClientWrite>,

@@ -39,7 +39,7 @@ fn names(writes: &[Write]) -> String {
 }
 
 impl Harness {
-    /// Plays the store until it has no message left. Returns the keys that each message has written.
+    /// Plays the store until it has no message left. Returns the written keys of each message.
     async fn play_store(&self, store: &mut Store) -> Vec<String> {
         let mut written = Vec::new();
         while let Some(message) = self.take_oldest() {
