@@ -140,12 +140,15 @@ impl RunExecution<'_> {
             _ => return Err(ServiceError::ActorStopped),
         };
         let earlier = response.earlier.iter().map(|it| (it.outcome, &it.state));
+        let mut has_written = false;
         for (index, (outcome, state)) in indexes.iter().zip(earlier.chain([(outcome, state)])) {
             let write = &self.run.writes[*index];
             let receipt = WriteReceipt::of(write, outcome, state.as_deref(), response.admitted.now);
+            has_written |= receipt.id.is_some();
             self.response.receipts[*index] = Some(receipt);
         }
-        if outcome.is_write() || !response.earlier.is_empty() {
+        // The answer to a trial looks like that to a write, but the store never signals for it.
+        if has_written {
             self.persisted = Some(persisted);
         }
         self.has_stopped = self.run.is_ordered && outcome.is_conflict();
