@@ -10,7 +10,7 @@ use super::docker;
 use crate::support::metrics::Metrics;
 use crate::support::redis::{self, Client, Reply, encode, incompressible};
 use crate::support::waiting::{SetOnDrop, pause};
-use crate::support::{Endpoint, TIMEOUT, slots};
+use crate::support::{Endpoint, TIMEOUT};
 
 const VARIABLES: &[(&str, &str)] = &[
     ("CAUSET_REDIS_PORT", "6379"),
@@ -29,8 +29,6 @@ fn three_thousand_waiters_move_to_the_survivor_and_get_their_jobs() {
 
 #[test]
 fn nine_thousand_waiters_are_served_or_refused_and_other_commands_go_on() {
-    // The load would starve the other tests.
-    slots::MACHINE.take_all_slots();
     stop_home_under_waiters("excess-waiters", [4_500, 4_500]);
 }
 
