@@ -38,7 +38,7 @@ fn patches_pass_with_basic_faults() {
         "patches of the wrong type",
         "parts hidden by another type",
     ];
-    assert_pass(7..11, Plan::from_seed, &events);
+    assert_pass(52..56, Plan::from_seed, &events);
 }
 
 #[track_caller]
